@@ -170,7 +170,7 @@ def endpoint_of(
             tables_url, streams_url = profiles.aws_urls(profile, region)
             variables += [f"AWS_{name.upper()}" for name in HOST_SETTINGS]
         except StoreRefused as error:
-            say(f"warning: AWS's usual hosts are used, because {error}")
+            raise CommandFailed(str(error)) from None
     url = (tables_url or aws_url("dynamodb", region)) if place == AWS else place
     endpoint = create(url, region, credentials, streams_url=streams_url)
     endpoint.variables = [name for name in variables if name in given]

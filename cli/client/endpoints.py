@@ -313,15 +313,37 @@ class Endpoint:
 
     def own_region(self) -> str:
         """Return the region that a Quorate says it serves here; empty if something else answers, or nothing."""
-        url = f"{self.url.rstrip('/')}/console/api/Hello"
-        with closing(HttpTransport(url, self._tls, self._silence_s_max)) as transport:
-            try:
-                _, data = self._exchange(transport, {"content-type": "application/json"}, b"{}")
-                hello = msgspec.json.decode(data)
-            except (OSError, UnicodeError, msgspec.MsgspecError):
-                return ""  # the first call reports what is wrong with the endpoint
-        region = hello.get("region") if isinstance(hello, dict) else None
+        try:
+            region = self.with_retries(0).hello().get("region")
+        except CommandFailed:
+            return ""  # the first call reports what is wrong with the endpoint
         return region if isinstance(region, str) and REGION_NAME.fullmatch(region) else ""
+
+    def hello(self) -> dict[str, Any]:
+        """Return what a Quorate here tells any caller about itself; empty if something else answers.
+
+        Raises `CommandFailed` or `Stopped` while nothing answers.
+        """
+        if self.is_aws or self._transport is not None:
+            return {}
+        url, pauses = f"{self.url.rstrip('/')}/console/api/Hello", self.pauses()
+        with closing(HttpTransport(url, self._tls, self._silence_s_max)) as transport:
+            while True:
+                try:
+                    status, data = self._exchange(
+                        transport, {"content-type": "application/json"}, b"{}"
+                    )
+                except (OSError, UnicodeError) as error:
+                    self._wait_for_answer(pauses, error)
+                    continue
+                if status == 500 or not _passes(status):  # emulators fail at what they lack
+                    break
+                pauses.wait(f"{self.url} refuses Hello: HTTP {status}")
+        with suppress(UnicodeError, msgspec.MsgspecError):
+            hello = msgspec.json.decode(data, type=dict[str, Any])
+            if status == 200 and "region" in hello:
+                return hello
+        return {}
 
     def account_id(self) -> str:
         """Return the key's account, as STS at this address says; empty if it refuses. Raises `CommandFailed`."""

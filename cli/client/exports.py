@@ -53,6 +53,7 @@ class Summary(msgspec.Struct, rename="camel", frozen=True):
     export_time: _Time | None = None
     export_from_time: _Time | None = None
     export_to_time: _Time | None = None
+    has_filter: bool = False  # only Quorate's exports tell, and not those up to 1.0.0rc1
 
     @property
     def table_name(self) -> str:

@@ -63,6 +63,11 @@ def identity_of(url: str, table: Mapping[str, Any]) -> Identity:
     )
 
 
+def is_one_table(one: Identity, other: Identity) -> bool:
+    """Whether two sides lead to one table. Two emulators may well describe theirs alike, unless they give ids."""
+    return one.is_same(other) and bool(one.table_id or one.url == other.url)
+
+
 class HeldBack(msgspec.Struct, frozen=True):
     """The source's settings that the target gets only at the switch.
 
@@ -270,15 +275,21 @@ class StateTable:
 
     def read(self, name: str) -> Row | None:
         """Return a table's row, read strongly; None if there is none."""
-        try:
-            answer = self._endpoint.call("GetItem", self._request(name) | {"ConsistentRead": True})
-        except Refused as refusal:
-            if refusal.code == "ResourceNotFoundException":
-                return None
-            if refusal.code == "ValidationException":
-                self._check_keys(describe(self._endpoint, STATE_TABLE))
-            raise
-        return decode_row(answer["Item"]) if answer.get("Item") else None
+        item = self._item(name)
+        return decode_row(item) if item else None
+
+    def read_text(self, key: str) -> str:
+        """Return the text of a row that is no follower's; empty if there is none."""
+        return str(self._item(key).get("note", {}).get("S", ""))
+
+    def write_text(self, key: str, text: str) -> None:
+        """Store the text of such a row. An empty one removes it."""
+        if not text:
+            self._is_accepted("DeleteItem", self._request(key))
+            return
+        update = {"UpdateExpression": "SET note = :text"}
+        values = {"ExpressionAttributeValues": {":text": {"S": text}}}
+        self._endpoint.call("UpdateItem", self._request(key) | update | values)
 
     def ask_to_drain(self, name: str) -> str:
         """Ask for proof that every change made so far has arrived; `State.drained` then has the returned token."""
@@ -378,6 +389,17 @@ class StateTable:
             "ExpressionAttributeValues": {":seen": {"N": str(seen.beat)}},
         }
         return self._is_accepted("DeleteItem", request)
+
+    def _item(self, key: str) -> Members:
+        try:
+            answer = self._endpoint.call("GetItem", self._request(key) | {"ConsistentRead": True})
+        except Refused as refusal:
+            if refusal.code == "ResourceNotFoundException":
+                return {}
+            if refusal.code == "ValidationException":
+                self._check_keys(describe(self._endpoint, STATE_TABLE))
+            raise
+        return dict(answer.get("Item") or {})
 
     def _ask(self, name: str, update: str, value: Members) -> None:
         if not self._update(name, update, "attribute_exists(beat)", {":value": value}):

@@ -13,6 +13,7 @@ ITEMS_STATE_TABLE: Final = "quorate-items-state"
 """The table in which `quorate items` keeps the progress of its jobs."""
 UNKNOWN_OPERATION: Final = (
     "UnknownOperationException",
+    "UnsupportedOperationException",
     "InvalidAction",
     "InternalFailure",
     "HTTP 501",
@@ -96,6 +97,16 @@ def time_to_live(endpoint: Endpoint, name: str) -> Members:
     if live.get("TimeToLiveStatus") not in ("ENABLED", "ENABLING"):
         return {}
     return {"Enabled": True, "AttributeName": live["AttributeName"]}
+
+
+def expiry_attribute(endpoint: Endpoint, name: str) -> str:
+    """Return the attribute of a table's time to live; empty if it is off, or the endpoint has none."""
+    try:
+        return str(time_to_live(endpoint, name).get("AttributeName", ""))
+    except Refused as refusal:
+        if refusal.code in UNKNOWN_OPERATION:
+            return ""
+        raise
 
 
 def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:

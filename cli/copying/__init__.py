@@ -1,6 +1,7 @@
 """`quorate copy`: tables and incremental exports into any endpoint of DynamoDB's API, as a client of it.
 
-It uses nothing that only Quorate serves. Read `parser.py`, then `tables.py`; `increments.py` applies exports, and
-`projections.py` judges whether they have whole items. `following/` keeps a copy current by the source's stream,
+Read `parser.py`, then `tables.py`. `increments.py` applies exports, `applied.py` notes which, and `projections.py`
+judges whether they have whole items. `protections.py` gives a target the source's settings, whose kinds are in
+`settings.py`; `denials.py` compares policies for it. `following/` keeps a copy current by the source's stream,
 `comparing/` is `quorate compare`, and `switching/` is `quorate switch`.
 """

@@ -13,10 +13,12 @@ from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write, refuse_written_side
 from cli.client.tables import describe
 from cli.client.writing import Writer
+from cli.copying.applied import FORGET, Applied, AppliedExports
 from cli.copying.comparing.reading import BATCH_KEYS, Table
 from cli.copying.projections import Shown, Suspects
-from cli.copying.tables import Wishes
+from cli.copying.tables import EXIT_EXCEPT, Wishes
 from datamodel.expressions import parse_projection
+from datamodel.plurals import counted
 
 _Changes: TypeAlias = Callable[[], Iterator[exports.Change]]
 """Reads the changes of one export, anew with each call."""
@@ -34,14 +36,15 @@ class Increments:
         self._store = store
         self._target = target
         self._wishes = wishes
+        self._doubts: list[str] = []  # why the table may lack changes
 
-    def run(self, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> bool:
-        """Apply the exports at the place. Returns whether the target took every change."""
+    def run(self, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> int:
+        """Apply the exports at the place that the table has not got yet, and return the exit code."""
         store = self._store
         found = store.read(partial(exports.read_summaries, store.objects, store.only))
         for name in (name for name, summary in found.items() if summary is None):
-            print(
-                f"export {name} has no {exports.SUMMARY}, so it is not finished: left out", file=err
+            self._doubts.append(
+                f"the export {name} has no {exports.SUMMARY}, so it is not finished, and is left out"
             )
         finished = {name: summary for name, summary in found.items() if summary is not None}
         chain = exports.chain_of(finished, names[0] if names else "")
@@ -51,44 +54,88 @@ class Increments:
             raise CommandFailed(
                 f"there is no table {name} at {self._target.url}: import the full export first"
             )
-        keys = keys_of(table)
-        files = [
-            store.read(partial(exports.data_files, store.objects, each.export_id, each.summary))
-            for each in chain
-        ]
-        refuse_written_side(self._target, table, chain[0].summary.table_arn)
+        self.outcome["table"] = name
+        note = AppliedExports(self._target, table, chain[0].summary)
+        if self._wishes.forget:
+            note.forget()
+            print(f"{name}: it is forgotten which exports it has got; its items stay", file=out)
+            return 0
+        applied = note.read()
+        pending = applied.pending(chain)
+        if skipped := len(chain) - len(pending):
+            print(f"{name}: skips {counted(skipped, 'export')} that it has got before", file=out)
+        if applied.refused:
+            self._doubts.append(
+                f"it has refused {counted(applied.refused, 'change')} before. {FORGET}"
+            )
+        changes = self._checked(pending, table, err) if pending else {}
+        until = pending[-1].until if pending else applied.until
+        assert until is not None, "the chain has an export, which is new or noted"
+        self.outcome |= {"as_of": until.isoformat(), "skipped": skipped, "doubts": self._doubts}
+        if self._wishes.dry_run:
+            count = sum(each.summary.item_count for each in pending)
+            print(f"{name}: would apply {count} changes, up to {until}", file=out)
+        elif not self._apply(changes, table, note, applied, err):
+            print(
+                f"{name}: {self.outcome['written']} changes applied, {self.outcome['refused']} REFUSED",
+                file=out,
+            )
+            return 1
+        else:
+            print(
+                f"{name}: {self.outcome['written']} changes applied; it is as of {until}", file=out
+            )
+        for doubt in self._doubts:
+            tell(err, f"{name} may lack changes: {doubt}")
+        return EXIT_EXCEPT if self._doubts else 0
+
+    def _checked(
+        self, pending: Sequence[exports.Increment], table: Members, err: TextIO
+    ) -> dict[exports.Increment, _Changes]:
+        """Return the changes of the exports, unless the table must not get them."""
+        store, name, changes = self._store, table["TableName"], dict[exports.Increment, _Changes]()
+        for each in pending:
+            files = store.read(
+                partial(exports.data_files, store.objects, each.export_id, each.summary)
+            )
+            changes[each] = partial(self._changes, each, files, keys_of(table))
+        refuse_written_side(self._target, table, pending[0].summary.table_arn)
         if not self._wishes.dry_run:
             confirm_write(self._target, table, err, is_meant=self._wishes.write_to_follower)
-        changes = {
-            export: partial(self._changes, export, its_files, keys)
-            for export, its_files in zip(chain, files, strict=True)
-        }
-        untold = [each for each in chain if not self._check_filter(each, changes[each], name, err)]
+        untold = [each for each in pending if not self._check_filter(each, changes[each], name)]
         if untold and not self._wishes.unfiltered:
-            self._check_images(untold, changes, name, err)
-        self.outcome |= {"table": name, "as_of": chain[-1].until.isoformat()}
-        if self._wishes.dry_run:
-            count = sum(each.summary.item_count for each in chain)
-            print(f"{name}: would apply {count} changes, up to {chain[-1].until}", file=out)
-            return True
-        writer = Writer(self._target, name, list(keys), self._wishes.rate, err)
-        for read in changes.values():
+            self._check_images(untold, changes, name)
+            self._doubts.append(
+                f"the target cannot tell whether {counted(len(untold), 'export')} had a filter. If none has,"
+                " give --unfiltered"
+            )
+        return changes
+
+    def _apply(
+        self,
+        changes: Mapping[exports.Increment, _Changes],
+        table: Members,
+        note: AppliedExports,
+        applied: Applied,
+        err: TextIO,
+    ) -> bool:
+        """Write the changes, and note each export at its end. Returns whether the table has taken all."""
+        name, keys = table["TableName"], list(keys_of(table))
+        writer = Writer(self._target, name, keys, self._wishes.rate, err)
+        if changes:
+            note.write(applied)  # a missing permission shows before any item is written
+        for export, read in changes.items():
+            refused = writer.refused
             writer.write_all(map(exports.request_of, read()), self._wishes.parallel)
-        refused = f", {writer.refused} REFUSED" if writer.refused else ""
-        print(
-            f"{name}: {writer.written} changes applied{refused}; it is as of {chain[-1].until}",
-            file=out,
-        )
+            note.write(applied := applied.after(export, writer.refused - refused))
         self.outcome |= {
             "written": writer.written,
             "refused": writer.refused,
-            "is_whole": not writer.refused,
+            "is_whole": not (writer.refused or self._doubts),
         }
         return not writer.refused
 
-    def _check_filter(
-        self, export: exports.Increment, changes: _Changes, name: str, err: TextIO
-    ) -> bool:
+    def _check_filter(self, export: exports.Increment, changes: _Changes, name: str) -> bool:
         """Refuse an export whose projection would strip attributes from the table's items.
 
         A table that was imported with the same projection loses nothing, so its items decide. Only the service that
@@ -100,6 +147,8 @@ class Increments:
                 self._target, summary.export_arn or f"{summary.table_arn}/export/{export.export_id}"
             )
         except Refused:
+            if summary.has_filter:
+                self._doubts.append(f"{about} has a filter")
             return False
         if text := spec.get("ProjectionExpression"):
             projection = parse_projection(text, spec.get("ExpressionAttributeNames"))
@@ -110,7 +159,7 @@ class Increments:
                         " attributes. Nothing was written: take an export without one"
                     )
         if spec:
-            tell(err, f"warning: {about} has a filter, so it may lack changes")
+            self._doubts.append(f"{about} has a filter")
         return True
 
     def _check_images(
@@ -118,12 +167,8 @@ class Increments:
         untold: Sequence[exports.Increment],
         changes: Mapping[exports.Increment, _Changes],
         name: str,
-        err: TextIO,
     ) -> None:
         """Refuse exports with an unknown filter, unless the table shows that none of its items is stripped."""
-        for export in untold:
-            about = f"the export {export.export_id}"
-            tell(err, f"cannot tell whether {about} has a filter: make sure that it has none")
         advice = "Nothing was written: if no export has a filter or projection, give --unfiltered"
         try:
             lost = self._lost_attributes(untold, changes, name)

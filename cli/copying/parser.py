@@ -14,6 +14,7 @@ from cli.client.flags import (
     add_sides,
     add_write_to_follower,
 )
+from cli.copying.settings import add_leave_out
 from runtime.settings.flags import selecting, typed_only, whole_number, whole_seconds
 
 _NUMBERS = (
@@ -56,9 +57,9 @@ def add_copy(commands: Any) -> None:
     parser = commands.add_parser(
         "copy",
         help="copy tables between Quorate, AWS, DynamoDB Local and LocalStack",
-        description="Copy tables with indexes, time to live, stream setting, tags and items through DynamoDB's API,"
-        " or apply incremental exports to a table. Exit code 0: everything arrived. With --follow, the copy is kept"
-        " current from the source's stream until `quorate switch` ends it.",
+        description="Copy tables with their items, indexes, settings and protections through DynamoDB's API,"
+        " or apply incremental exports to a table. Exit code 0: everything arrived. 4: all but what it names. With"
+        " --follow, the copy is kept current from the source's stream until `quorate switch` ends it.",
         epilog=KEYS_EPILOG,
     )
     parser.set_defaults(run=lambda flags: _copy(parser, flags))
@@ -77,12 +78,10 @@ def add_copy(commands: Any) -> None:
             " with --follow: a full export and any later ones, to load instead of a scan",
         )
     )
-    typed_only(
-        parser.add_argument(
-            "--unfiltered",
-            action="store_true",
-            help="the exports were taken without a filter or projection; it counts where no service tells",
-        )
+    add_consent(
+        parser,
+        "--unfiltered",
+        "the exports were taken without a filter or projection; it counts where no service tells",
     )
     parser.add_argument(
         "--parallel",
@@ -104,9 +103,20 @@ def add_copy(commands: Any) -> None:
     for flag, text in (
         ("--on-demand", "create tables without provisioned throughput, whatever the source has"),
         ("--no-items", "copy only definitions and settings"),
-        ("--no-count", "do not count both tables at the end, which reads them once more"),
     ):
         parser.add_argument(flag, action="store_true", help=text)
+    add_consent(
+        parser, "--no-count", "do not compare both tables at the end, which reads them once more"
+    )
+    add_leave_out(parser)
+    typed_only(
+        parser.add_argument(
+            "--kms-key",
+            default="",
+            metavar="KEY",
+            help="the id, ARN or alias of a KMS key at the target, for tables that have none there yet",
+        )
+    )
     add_dry_run(parser, "only check both sides, and say what would be written")
     typed_only(
         parser.add_argument(
@@ -127,7 +137,10 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
     ):
         group.add_argument(flag, action="store_true", help=text)
     add_consent(
-        group, "--forget", "only remove the stored positions, so that the next run starts over"
+        group,
+        "--forget",
+        "only remove the stored positions, or with --from-export alone the note of applied exports, so that the"
+        " next run starts over",
     )
     group.add_argument(
         "--since",
@@ -157,8 +170,6 @@ def _check_following(parser: argparse.ArgumentParser, flags: argparse.Namespace)
         parser.error("--follow copies items: leave out --no-items")
     if flags.from_export and flags.since is not None:
         parser.error("--since loads nothing: leave out --from-export")
-    if (flags.plan or flags.dry_run) and flags.forget:
-        parser.error("give either --plan or --forget")
 
 
 def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
@@ -166,10 +177,10 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
         parser.error("give either --from or --from-export")
     if flags.from_export and len(flags.tables) > 1:
         parser.error("--from-export fills one table")
-    if flags.from_export and (flags.no_items or flags.on_demand):
+    if flags.from_export and (flags.no_items or flags.on_demand or flags.kms_key):
         parser.error("--from-export only writes items, into a table that is there")
     numbers = (flag for flag, *_ in _NUMBERS if flag != "--read-units" or flags.from_export)
-    for flag in ("--enable-stream", "--plan", "--forget", "--since", "--metrics", *numbers):
+    for flag in ("--enable-stream", "--plan", "--since", "--metrics", *numbers):
         value = getattr(flags, flag[2:].replace("-", "_"))
         if value is not None and value is not False:
             parser.error(f"{flag} needs --follow")
@@ -178,6 +189,12 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
 def _copy(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
     if flags.unfiltered and not flags.from_export:
         parser.error("--unfiltered needs --from-export")
+    if flags.kms_key and "encryption" in flags.leave_out:
+        parser.error("give either --kms-key or --leave-out encryption")
+    if (flags.plan or flags.dry_run) and flags.forget:
+        parser.error("give either --plan or --forget")
+    if flags.forget and not (flags.follow or flags.from_export):
+        parser.error("--forget needs --follow or --from-export")
     if flags.follow:
         _check_following(parser, flags)
     else:

@@ -80,9 +80,9 @@ class _Command:
             )
             increments = Increments(store, target, wishes)
             named = name_pairs(target, flags.tables)[0] if flags.tables else None
-            is_whole = increments.run(named, out, err)
+            code = increments.run(named, out, err)
             self.outcomes = [increments.outcome]
-            return 0 if is_whole else 1
+            return code
         source = stack.enter_context(open_side("from", flags, self.environment, stop, err))
         names = name_pairs(source, flags.tables)
         if len({new for _, new in names}) < len(names):
@@ -92,8 +92,8 @@ class _Command:
         # All tables are checked before any is created.
         copies = [TableCopy(source, target, each, wishes, err) for each in names]
         self.outcomes = [each.outcome for each in copies]
-        are_whole = [each.run(out, err) for each in copies]
-        return 0 if all(are_whole) else 1
+        codes = [each.run(out, err) for each in copies]
+        return 1 if 1 in codes else max(codes)
 
     def _follow(self, source: Endpoint, target: Endpoint, names: Sequence[tuple[str, str]]) -> int:
         flags, options = self.flags, options_of(self.flags)

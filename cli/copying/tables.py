@@ -1,27 +1,37 @@
-"""Copies one table: definition, items by a parallel scan, a count of both sides, and the other settings."""
+"""Copies one table: definition and protections, items by a parallel scan, a comparison, and the other settings."""
 
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import TextIO
+from typing import Final, TextIO
 
 from cli.base.failures import CommandFailed
-from cli.client.definitions import Members, creation, keys_of, left_behind, stream_of
-from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import identity_of
+from cli.base.messages import tell
+from cli.client.definitions import Members, are_replicas, keys_of
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import identity_of, is_one_table
 from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.scanning import Scan, segments_for
-from cli.client.tables import (
-    UNKNOWN_OPERATION,
-    await_table,
-    create_table,
-    describe,
-    tag_list,
-    tags_of,
-    time_to_live,
-)
+from cli.client.tables import await_table, describe, has_items
 from cli.client.writing import Writer, batches, put_request
+from cli.copying.comparing import comparison, results
+from cli.copying.protections import GUARDS, Protections, flags_for
+from cli.copying.settings import Setting
+
+EXIT_EXCEPT: Final = 4
+"""The exit code of a copy that is done, except for what it names."""
+_AFTER_ITEMS: Final = (
+    Setting.RECOVERY,
+    Setting.STREAM,
+    Setting.POLICIES,
+    Setting.TIME_TO_LIVE,
+    Setting.DELETION_PROTECTION,
+    Setting.INDEXES,
+    Setting.REPLICAS,
+)
+"""The stream must not record the copied items, and time to live must not delete them before they are compared. The
+policies come again for that of the stream."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +47,10 @@ class Wishes:
     read_units: int | None
     dry_run: bool
     unfiltered: bool = False
+    forget: bool = False
     write_to_follower: bool = False
+    leave_out: Sequence[str] = ()
+    kms_key: str = ""
 
 
 class TableCopy:
@@ -76,9 +89,21 @@ class TableCopy:
         if there is not None and not wishes.no_items:
             self._check_direction(there)
             confirm_write(target, there, err, is_meant=wishes.write_to_follower or wishes.dry_run)
+        self._protections = Protections(
+            source, target, names, wishes.leave_out, wishes.kms_key, moves_items=not wishes.no_items
+        )
+        self._protections.check(GUARDS)
 
     def _check_direction(self, there: Members) -> None:
-        """Refuse a target that is the written side of a move, after its switch or before it."""
+        """Refuse a target whose writes reach the source, or that is the written side of a move."""
+        source, target = self._source, self._target
+        if is_one_table(identity_of(source.url, self._table), identity_of(target.url, there)) or (
+            source.is_aws == target.is_aws and are_replicas(self._table, there)
+        ):
+            raise CommandFailed(
+                f"{self._new} at {target.url} is the source itself, or a replica of it: the copy would"
+                " overwrite newer items"
+            )
         refuse_written_side(self._target, there, self._table.get("TableArn", ""))
         row = row_if_allowed(self._source, self._table)
         if row is None or not row.is_held(self._source.timing.now_s()):
@@ -89,8 +114,8 @@ class TableCopy:
                 " the copy would overwrite newer items"
             )
 
-    def run(self, out: TextIO, err: TextIO) -> bool:
-        """Copy the table and print the result. Returns whether all items arrived."""
+    def run(self, out: TextIO, err: TextIO) -> int:
+        """Copy the table, print the result, and return the exit code."""
         if self._wishes.dry_run:
             what = (
                 "the settings"
@@ -102,51 +127,35 @@ class TableCopy:
                 f"{self._new}: would copy {what} of {self._old} {where} at {self._target.url}",
                 file=out,
             )
-            return True
-        lacking: list[str] = []
-        tags: dict[str, str] = {}
-        self._attempt(
-            "tags", lambda: tags.update(tags_of(self._source, self._table)), lacking, is_read=True
-        )
-        if not self._exists:
-            request = creation(self._table, self._new, is_on_demand=self._wishes.on_demand)
-            create_table(self._target, request, tags)
-        made = await_table(self._target, self._new)
+            return 0
+
+        def say(text: str) -> None:
+            tell(err, f"{self._new}: {text}")
+
+        self._prepare(say)
         is_whole = self._wishes.no_items or self._copy_items(out, err)
-        # Time to live comes last: it would delete items before they are counted.
-        self._attempt("tags", lambda: self._set_tags(made, tags), lacking)
-        self._attempt(
-            f"the stream of {stream_of(self._table)}", lambda: self._set_stream(made), lacking
-        )
-        live: Members = {}
-        self._attempt(
-            "time to live",
-            lambda: live.update(time_to_live(self._source, self._old)),
-            lacking,
-            is_read=True,
-        )
-        self._attempt("time to live", lambda: self._set_time_to_live(live), lacking)
-        behind = left_behind(self._table, await_table(self._target, self._new))
-        lacking += [
-            each for each in behind if not any(told.startswith(f"{each} (") for told in lacking)
-        ]
+        gaps = self._protections.carry(_AFTER_ITEMS, say)
         if self._wishes.no_items:
             print(f"{self._new}: settings copied", file=out)
-        self.outcome |= {"is_whole": is_whole, "not_copied": lacking}
-        for each in lacking:
-            print(f"{self._new}: not copied: {each}", file=out)
-        return is_whole
+        self.outcome |= {"is_whole": is_whole, "not_copied": list(map(str, gaps))}
+        for gap in gaps:
+            print(f"{self._new}: not copied: {gap}; {flags_for([gap])} accepts that", file=out)
+        if not is_whole:
+            return 1
+        return EXIT_EXCEPT if gaps else 0
 
-    @staticmethod
-    def _attempt(
-        what: str, work: Callable[[], None], lacking: list[str], *, is_read: bool = False
-    ) -> None:
-        """Read or apply one setting. A refusal does not end the copy; a source that cannot have it has none."""
-        try:
-            work()
-        except Refused as refusal:
-            if not (is_read and refusal.code in UNKNOWN_OPERATION):
-                lacking.append(f"{what} ({refusal})")
+    def _prepare(self, say: Callable[[str], None]) -> None:
+        """Return when the target's table is there, with all that decides who can read it."""
+        if not self._exists:
+            self._protections.create(self._table, is_on_demand=self._wishes.on_demand)
+        await_table(self._target, self._new)
+        gaps = self._protections.carry(GUARDS, say)
+        if gaps and not self._exists:
+            # The empty table would stand in the way of the next run.
+            with suppress(CommandFailed):
+                if not has_items(self._target, self._new):
+                    self._target.call("DeleteTable", {"TableName": self._new})
+        self._protections.refuse(gaps)
 
     def _copy_items(self, out: TextIO, err: TextIO) -> bool:
         wishes = self._wishes
@@ -157,7 +166,10 @@ class TableCopy:
                 f"{self._old}: the copy may take all of its {units:,} read units; --read-units sets a limit",
                 file=err,
             )
-        scan = self._scan(self._source, self._old)
+        units = wishes.read_units
+        segments = segments_for(units, wishes.parallel) if units else wishes.parallel
+        request = {"TableName": self._old, "ConsistentRead": True}
+        scan = Scan(self._source, request, Pace(self._source, units=units), segments, segments)
 
         def copy_segment(segment: int) -> None:
             for page in scan.pages(segment):
@@ -169,44 +181,32 @@ class TableCopy:
         text = f"{self._new}: {writer.written} items copied"
         text += f", {writer.refused} REFUSED" if writer.refused else ""
         self.outcome |= {"written": writer.written, "refused": writer.refused}
-        is_whole = not writer.refused
-        if not wishes.no_count:
-            counts = self._count(self._source, self._old), self._count(self._target, self._new)
-            if counts == (writer.written, writer.written):
-                text += "; both tables have that many"
-            else:
-                is_whole = False
-                text += f"; COUNTS DIFFER: the source has {counts[0]} now, the target {counts[1]}"
-        print(text, file=out, flush=True)
-        return is_whole
+        if wishes.no_count:
+            print(text, file=out, flush=True)
+            return not writer.refused
+        result = self._compare()
+        self.outcome["different"] = result.different
+        is_equal = result.verdict is results.Verdict.EQUAL
+        print(
+            f"{text}; both tables have the same items" if is_equal else text, file=out, flush=True
+        )
+        if not is_equal:
+            print(*results.lines(result), sep="\n", file=out, flush=True)
+            if not writer.refused:
+                tell(
+                    err,
+                    f"{self._new} differs from {self._old}: a table was written meanwhile, or the target has items"
+                    " of its own. Stop the writers, and run `quorate compare --repair`",
+                )
+        return is_equal and not writer.refused
 
-    def _count(self, endpoint: Endpoint, name: str) -> int:
-        scan = self._scan(endpoint, name, Select="COUNT")
-        return sum(scan.for_each_segment(lambda each: sum(page.count for page in scan.pages(each))))
-
-    def _scan(self, endpoint: Endpoint, name: str, **members: str) -> Scan:
-        units = self._wishes.read_units if endpoint is self._source else None
-        segments = segments_for(units, self._wishes.parallel) if units else self._wishes.parallel
-        request = {"TableName": name, "ConsistentRead": True, **members}
-        return Scan(endpoint, request, Pace(endpoint, units=units), segments, segments)
-
-    def _set_tags(self, made: Members, tags: dict[str, str]) -> None:
-        """Tag the new table, because some emulators ignore the tags of CreateTable."""
-        if tags and not tags.items() <= tags_of(self._target, made).items():
-            request = {"ResourceArn": made["TableArn"], "Tags": tag_list(tags)}
-            self._target.call("TagResource", request, object)  # dynalite answers with a string
-
-    def _set_stream(self, made: Members) -> None:
-        view = stream_of(self._table)
-        if view is not None and stream_of(made) is None:
-            stream = {"StreamEnabled": True, "StreamViewType": view}
-            self._target.call(
-                "UpdateTable", {"TableName": self._new, "StreamSpecification": stream}
-            )
-            await_table(self._target, self._new)
-
-    def _set_time_to_live(self, live: Members) -> None:
-        if live and live != time_to_live(self._target, self._new):
-            self._target.call(
-                "UpdateTimeToLive", {"TableName": self._new, "TimeToLiveSpecification": live}
-            )
+    def _compare(self) -> results.Result:
+        """Compare all items. A scan is no snapshot, so only this shows that no write was missed."""
+        options = comparison.Options(
+            parallel=self._wishes.parallel,
+            read_units=self._wishes.read_units,
+            lag_s=0,
+            gets_time_to_live=Setting.TIME_TO_LIVE not in self._wishes.leave_out,
+        )
+        names = self._old, self._new
+        return comparison.Comparison(self._source, self._target, names, options).of_tables()

@@ -53,6 +53,7 @@ def measure(flags, stack):
 
     def start(*words):
         words = [*words, "--from=aws", f"--from-region={REGION}", f"--to={cluster.http}"]
+        words.append("--leave-out=authentication")
         command = Command(words, (sys.executable, "-c", PROGRAM), HOME=str(folder), **variables)
         return stack.enter_context(closing(command))
 

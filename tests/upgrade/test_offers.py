@@ -13,7 +13,7 @@ WITHDRAWN_VARIABLES = {
     "backups": "DELETE",
     "bench": "YES",
     "compare": "REPAIR",
-    "copy": "FORGET INTO_EXISTING",
+    "copy": "FORGET INTO_EXISTING NO_COUNT",
     "history": "PUT_BACK",
     "items delete": "ALL_ITEMS YES",
     "items forget": "YES",
@@ -27,6 +27,7 @@ WITHDRAWN_VARIABLES = {
     "storagenode": "NO_FSYNC",
     "up": "NO_FSYNC",
     "local": "NO_FSYNC",
+    "switch": "ONE_WAY WRITERS_STOPPED",
 }
 """By command, the variables of flags that agree to a loss. A command refuses to run with one."""
 WITHDRAWN = {

@@ -21,7 +21,7 @@ from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import identity_of
+from cli.client.follower_state import identity_of, is_one_table
 from cli.client.scanning import in_parallel
 from cli.client.tables import time_to_live
 from cli.copying.comparing import sampling
@@ -62,7 +62,8 @@ class Options:
         lag_s: How long a write takes to reach the other table. None asks the follower's state. With 0 nothing is on
             its way, so suspects are read once and nothing waits.
         repairs: Whether the target is repaired.
-        before_deleting: Gets a warning before a repair first deletes from a table, and may raise `CommandFailed`.
+        demand_consent: Gets the loss before a repair that no follower justifies, and before one first deletes
+            from a table. It may raise `CommandFailed`.
         expiries: The attributes of the two tables' time to live, if the caller knows them.
         gets_time_to_live: Whether the target is about to get the source's time to live, as in a switch. An item
             that the source has already deleted by it then counts as expired.
@@ -74,7 +75,7 @@ class Options:
     is_sparing: bool = False
     lag_s: float | None = None
     repairs: bool = False
-    before_deleting: Callable[[str], None] = lambda _: None
+    demand_consent: Callable[[str], None] = lambda _: None
     expiries: tuple[str, str] | None = None
     gets_time_to_live: bool = False
 
@@ -118,7 +119,7 @@ class Comparison:
             _expiry_attribute(self._source),
             _expiry_attribute(self._target),
         )
-        self._has_warned = False
+        self._may_write = self._may_delete = False
         source_expiry, target_expiry = self._expiries
         coming = target_expiry or (source_expiry if options.gets_time_to_live else "")
         # The target cannot have deleted an item by a time to live that it is only about to get.
@@ -174,8 +175,7 @@ class Comparison:
                 f"{target.name} at {target.endpoint.url} has the keys {target.keys}, not {source.keys}"
             )
         one, other = (identity_of(each.endpoint.url, each.description) for each in self._tables)
-        # Two emulators may well describe their tables alike, unless they give them ids.
-        if one.is_same(other) and (one.table_id or one.url == other.url):
+        if is_one_table(one, other):
             raise CommandFailed(f"--from and --to lead to the same table, {source.name}")
 
     def _chosen_lag(self) -> Lag | None:
@@ -227,13 +227,7 @@ class Comparison:
         differing = {key: kind for key, kind in kinds.items() if kind in DIFFERENCES}
         if not (self._options.repairs and differing):
             return
-        if not self._has_warned and (extra := self.result.counts[Kind.EXTRA]):
-            self._has_warned = True
-            self._options.before_deleting(
-                f"the repair deletes at least {counted(extra, 'item')} of {self._target.name} at"
-                f" {self._target.endpoint.url}, where {self._scanned[Side.TARGET]:,} were read."
-                " The source lacks them"
-            )
+        self._demand_consent()
         self._followers.check_repair()  # again, because a switch may have happened during the scans
         guard = self._followers.guard_repair
         refusals = repair(self._source, self._target, differing, self._options.parallel, guard)
@@ -245,6 +239,23 @@ class Comparison:
             if key in findings:
                 findings[key].is_repaired = is_repaired
                 findings[key].refusal = "" if is_repaired else refusals.get(key, "")
+
+    def _demand_consent(self) -> None:
+        """Only a follower proves which side is the copy, and not even that its further items are worthless."""
+        result, target = self.result, self._target
+        extra, place = result.counts[Kind.EXTRA], f"{target.name} at {target.endpoint.url}"
+        if extra and not self._may_delete:
+            self._options.demand_consent(
+                f"the repair deletes at least {counted(extra, 'item')} of {place}, where"
+                f" {self._scanned[Side.TARGET]:,} were read. The source lacks them"
+            )
+            self._may_delete = True
+        elif not (self._may_write or self._followers.is_target_filled()):
+            self._options.demand_consent(
+                f"the repair overwrites or brings back at least {counted(result.different, 'item')} of {place},"
+                " which may be the newer table"
+            )
+        self._may_write = True
 
     def _name(self, kinds: dict[bytes, Kind]) -> dict[bytes, Finding]:
         """Add findings to the result while it has room, and return the new ones."""

@@ -48,6 +48,14 @@ class Followers:
             )
         return None
 
+    def is_target_filled(self) -> bool:
+        """Return whether a running follower fills the target from the source."""
+        target = self._target
+        row = row_if_allowed(target.endpoint, target.description)
+        if row is None or not row.is_held(target.endpoint.timing.now_s()):
+            return False
+        return _follows(row, self._source)
+
     def check_repair(self) -> None:
         """Raise if the target may have writes that the source lacks, which a repair would destroy."""
         source, target = self._source, self._target

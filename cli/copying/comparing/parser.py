@@ -16,7 +16,7 @@ def add_compare(commands: Any) -> None:
         "compare",
         help="check that tables on two endpoints hold the same items, and repair the target",
         description="Compare the items of tables through DynamoDB's API, also while they are written, and name the"
-        " keys that differ. Exit code 0: equal. 1: different. 3: it could not be told.",
+        " keys that differ. Exit code 0: equal. 1: different. 3: it could not be told. 4: a sample is equal.",
         epilog=KEYS_EPILOG,
     )
     parser.set_defaults(run=_compare)
@@ -36,7 +36,7 @@ def add_compare(commands: Any) -> None:
     add_consent(
         parser, "--repair", "write and delete items of the target that differ from the source's"
     )
-    add_consent(parser, "--yes", "let --repair delete without asking")
+    add_consent(parser, "--yes", "let --repair overwrite and delete without asking")
     add_dry_run(parser, "only name the items that --repair would write or delete")
     parser.add_argument(
         "--lag",

@@ -2,7 +2,7 @@
 
 import argparse
 from collections.abc import Iterator, Mapping
-from typing import TextIO
+from typing import Final, TextIO
 
 from cli.base.consent import demand_consent
 from cli.base.escaping import printable
@@ -21,11 +21,14 @@ from cli.copying.comparing.results import (
     verdict_of,
 )
 
+EXIT_ONLY_SAMPLED: Final = 4
+"""The sample is equal, which proves nothing about the other items."""
+
 
 def run_compare(
     flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
 ) -> int:
-    """Do what the flags say, and return the exit code: a `Verdict`, or that of an interruption."""
+    """Do what the flags say, and return the exit code: a `Verdict`, or that of a sample or an interruption."""
     results: list[Result] = []
     failure, code = "", None
     try:
@@ -46,6 +49,8 @@ def run_compare(
     verdict: Verdict = verdict_of(results, has_failed=bool(failure))
     if flags.json:
         print(as_json(verdict, results, failure), file=out)
+    if verdict is Verdict.EQUAL and flags.sample:
+        return EXIT_ONLY_SAMPLED
     return code or int(verdict)
 
 
@@ -58,7 +63,7 @@ def _results(
         raise CommandFailed("one table would be repaired from two")
     progress = ProgressLine(err, source.timing.monotonic_s)
 
-    def before_deleting(loss: str) -> None:
+    def before_repair(loss: str) -> None:
         progress.clear()
         demand_consent(loss, "--yes", err, is_given=flags.yes)
 
@@ -71,7 +76,7 @@ def _results(
         is_sparing=True,
         lag_s=flags.lag,
         repairs=repairs,
-        before_deleting=before_deleting,
+        demand_consent=before_repair,
     )
     # All tables are checked before the first scan is paid for.
     for comparison in [Comparison(source, target, each, options, progress) for each in names]:

@@ -53,6 +53,10 @@ def choose(summaries: Mapping[str, exports.Summary], source: Identity) -> Chosen
         chain = exports.chain_of({full: ours[full]} | later, source.name)
         names += [each.export_id for each in chain]
         moment = chain[-1].until
+    if filtered := [name for name in names if ours[name].has_filter]:
+        raise CommandFailed(
+            f"the export {filtered[0]} has a filter, so it lacks items or attributes: take one without"
+        )
     arns = [ours[name].export_arn or f"{source.arn}/export/{name}" for name in names]
     return Chosen(names, arns, moment.timestamp(), sum(ours[name].item_count for name in names))
 

@@ -7,6 +7,7 @@ The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
   item's last state, whatever the load has read, and however much of it a crash repeats.
 - What is stored is never ahead of what the target has acknowledged.
 - Items are written only under the lease.
+- The state names the target only once that has the source's key, tags and policy.
 
 The thread that calls `run` loads and follows. A second one stores the state and reads the switch's requests, and a
 third checks that tables and stream are still the same. The first failure of any of them stops all.
@@ -25,7 +26,7 @@ from msgspec.structs import replace
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import wait_reporter
-from cli.client.definitions import Members, creation, keys_of, left_behind
+from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.follower_state import (
     Doubts,
@@ -37,7 +38,7 @@ from cli.client.follower_state import (
     StateTable,
     identity_of,
 )
-from cli.client.tables import UNKNOWN_OPERATION, await_table, create_table, describe, tags_of
+from cli.client.tables import await_table, describe
 from cli.copying.following.applying import Applier
 from cli.copying.following.changes import Record, value_of
 from cli.copying.following.export_loading import ExportLoad
@@ -49,6 +50,8 @@ from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
 from cli.copying.following.unanswered import inherited
+from cli.copying.protections import GUARDS
+from cli.copying.settings import Setting
 
 LAST_KEYS_MAX: Final = 1000
 LAST_KEYS_BYTES_MAX: Final = 100_000
@@ -229,22 +232,17 @@ class Follower:
                 raise
 
     def _create_target(self, table: Members) -> None:
+        protections, is_filled = self._inspector.protections, not self._options.is_skipping
         if describe(self._target, self._name) is None:
-            tags = {}
-            try:
-                tags = tags_of(self._source, table)
-            except Refused as refusal:
-                if refusal.code not in UNKNOWN_OPERATION:
-                    self._say(f"not copied: tags ({refusal})")
-            request = creation(table, self._name, is_on_demand=self._options.on_demand)
-            create_table(self._target, request, tags)
+            protections.check(GUARDS)  # a run that resumes has not done that
+            protections.create(table, is_on_demand=self._options.on_demand)
         made = await_table(self._target, self._name)
+        if is_filled:
+            protections.refuse(protections.carry(GUARDS, self._say))
         self._change(target=identity_of(self._target.url, made))
-        if self._options.since is not None:
-            return
-        unheld = table | {"StreamSpecification": None, "DeletionProtectionEnabled": False}
-        for each in left_behind(unheld, made):
-            self._say(f"not copied: {each}")
+        if is_filled:
+            for gap in protections.gaps((Setting.INDEXES, Setting.REPLICAS)):
+                self._say(f"the switch will need {gap}")
 
     def _run_load(self, table: Members, applier: Applier) -> None:
         state, options = self._current, self._options

@@ -21,9 +21,10 @@ from cli.client.follower_state import (
     State,
     StateTable,
     identity_of,
+    is_one_table,
 )
 from cli.client.scanning import segments_for
-from cli.client.tables import STATE_TABLE, UNKNOWN_OPERATION, describe, has_items, time_to_live
+from cli.client.tables import STATE_TABLE, describe, expiry_attribute, has_items
 from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
 from cli.copying.following.failures import (
@@ -35,6 +36,7 @@ from cli.copying.following.failures import (
 )
 from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
+from cli.copying.protections import GUARDS, Protections
 from datamodel.advice.prices import read_prices, shipped_text
 
 EXPORT_BLUR_S: Final = 60.0
@@ -44,7 +46,11 @@ ROUNDING_S: Final = 1.0
 
 
 class Inspector:
-    """The checks of one pair of tables. All methods raise `CommandFailed` or `Stopped`, and only `begin` writes."""
+    """The checks of one pair of tables. All methods raise `CommandFailed` or `Stopped`, and only `begin` writes.
+
+    Attributes:
+        protections: The settings of both tables.
+    """
 
     def __init__(
         self,
@@ -58,6 +64,7 @@ class Inspector:
         self._old, self._new = names
         self._options = options
         self._environment = environment
+        self.protections = Protections(source, target, names, options.leave_out, options.kms_key)
 
     def source_table(self) -> Members:
         """Return the source's description."""
@@ -114,6 +121,10 @@ class Inspector:
         else:
             table = self.source_table()
             lines = self._check_new(table)
+            if not self._options.is_skipping and (gaps := self.protections.check(GUARDS)):
+                lines.append(
+                    f"will get before the first item: {', '.join(each.what for each in gaps)}"
+                )
             load = "scan" if self._options.since is None else ""
             left = table.get("ItemCount", 0)
             if self._options.export:
@@ -256,16 +267,14 @@ class Inspector:
 
     def _held_back(self, table: Members) -> HeldBack:
         return HeldBack(
-            self._time_to_live(self._source, self._old),
+            expiry_attribute(self._source, self._old),
             stream_of(table) or "",
             bool(table.get("DeletionProtectionEnabled")),
         )
 
     def _check_target(self, table: Members, there: Members) -> list[str]:
         place = f"{self._new} at {self._target.url}"
-        if identity_of("", there) == identity_of("", table) and (
-            table.get("TableId") or self._source.url == self._target.url
-        ):
+        if is_one_table(identity_of(self._source.url, table), identity_of(self._target.url, there)):
             raise CommandFailed(f"{place} is the source itself")
         if self._source.is_aws == self._target.is_aws and are_replicas(table, there):
             raise CommandFailed(
@@ -281,7 +290,7 @@ class Inspector:
                 f" or give {self._old}=NEW_NAME or --into-existing"
             )
         lines = []
-        if self._time_to_live(self._target, self._new):
+        if expiry_attribute(self._target, self._new):
             lines.append(
                 "the target has time to live on: it may delete items before the source does"
             )
@@ -369,12 +378,3 @@ class Inspector:
                     " the stream keeps changes: raise --read-units or --rate, or load with --from-export"
                 )
         return plans.plan_lines(work, self._options, read_prices(shipped_text()))
-
-    @staticmethod
-    def _time_to_live(endpoint: Endpoint, name: str) -> str:
-        try:
-            return str(time_to_live(endpoint, name).get("AttributeName", ""))
-        except Refused as refusal:
-            if refusal.code in UNKNOWN_OPERATION:
-                return ""
-            raise

@@ -57,6 +57,8 @@ class Options:
         read_units: The most read units taken from the source's table in a second. None: see `plans.scan_pace`.
         into_existing: Whether the target may have items of its own.
         on_demand: Whether a new target table is on demand, whatever the source is.
+        leave_out: The settings of the source that the target can do without.
+        kms_key: The target's key, instead of the source's.
         enable_stream: Whether the source's stream may be switched on.
         export: The place of the exports to load instead of a scan.
         unfiltered: Whether the user knows that the exports have no filter.
@@ -73,6 +75,8 @@ class Options:
     read_units: int | None = None
     into_existing: bool = False
     on_demand: bool = False
+    leave_out: tuple[str, ...] = ()
+    kms_key: str = ""
     enable_stream: bool = False
     export: str = ""
     unfiltered: bool = False
@@ -95,6 +99,8 @@ def options_of(flags: argparse.Namespace) -> Options:
         read_units=flags.read_units,
         into_existing=flags.into_existing,
         on_demand=flags.on_demand,
+        leave_out=tuple(flags.leave_out),
+        kms_key=flags.kms_key,
         enable_stream=flags.enable_stream,
         export=flags.from_export or "",
         unfiltered=flags.unfiltered,

@@ -8,7 +8,7 @@ The source is called the old side here, and the target the new side. The way bac
     journal.py      what the switch notes about its steps, and where a second run goes on (pure)
     quiet.py        decides whether the writers have stopped (pure)
     pairs.py        one table on both sides, with the followers of both directions
-    settings.py     checks and sets what is not items, and names what is not carried over
+    settings.py     checks permissions, and switches on the new stream
     late_writes.py  looks for writes that reach the old side after the switch
     clients.py      prompts, and the commands that stop and move the application
     options.py      what the user can ask

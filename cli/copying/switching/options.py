@@ -15,7 +15,7 @@ class Options:
         quiet_s: How long no write may arrive before the last drain is asked for. The drain adds over a second.
         watch_s: How long the old side is watched for writes after the switch. Following back waits for it.
         compares_all: Whether whole tables are compared during the pause, instead of the keys that changed last.
-        compares_first: What is compared before the pause: `sample` or `all`. None lets the state decide.
+        compares_sample: Whether only a sample is compared before the pause, instead of all items.
         ignores_unanswered: Whether to commit although a write of a follower may still arrive.
         is_one_way: Whether the old side is left alone, and not followed back into.
         follower: The options of the followers that this process runs.
@@ -25,7 +25,7 @@ class Options:
     quiet_s: float = 1.0
     watch_s: float = 10.0
     compares_all: bool = False
-    compares_first: str | None = None
+    compares_sample: bool = False
     ignores_unanswered: bool = False
     is_one_way: bool = False
     follower: following.Options = field(default_factory=following.Options)

@@ -3,6 +3,7 @@
 import dataclasses
 import math
 import threading
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
@@ -14,6 +15,7 @@ from cli.client.tables import describe
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
+from cli.copying.protections import Protections
 from cli.copying.switching import journal
 
 SKIPPING_LEASE_S: Final = 4.0
@@ -93,18 +95,27 @@ class Pair:
         old_table, new_table: Its descriptions, as they were when the switch began.
         forward: The following from the old side to the new, which the switch ends.
         back: The following from the new side to the old, which it begins.
+        protections: Its settings at both sides.
         row: The row of `forward`, as it was last read.
         noted: The note that this run has found in that row, or has last written there.
         expiries: The attributes of time to live at both sides. AWS tells them slowly, so the pause does not ask.
     """
 
-    def __init__(self, old: Endpoint, new: Endpoint, names: tuple[str, str], row: Row) -> None:
+    def __init__(
+        self,
+        old: Endpoint,
+        new: Endpoint,
+        names: tuple[str, str],
+        row: Row,
+        left_out: Collection[str],
+    ) -> None:
         """Read both sides, and refuse tables of which the row does not tell the side that is written."""
         self.old_name, self.new_name = names
         self.old_table = _described(old, self.old_name)
         self.new_table = _described(new, self.new_name)
         self.forward = Direction(old, new, names)
         self.back = Direction(new, old, (self.new_name, self.old_name))
+        self.protections = Protections(old, new, names, left_out)
         self.row, self.noted = row, row.note
         self.expiries = "", ""
         source, target = row.state.source, row.state.target

@@ -5,7 +5,9 @@ import os
 import sys
 from typing import Any
 
+from cli.base.consent import add_consent
 from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
+from cli.copying.settings import add_leave_out
 from runtime.settings.flags import seconds, seconds_or_none, selecting, typed_only, whole_number
 
 
@@ -28,9 +30,7 @@ def add_switch(commands: Any) -> None:
     )
     add_sides(parser)
     stopping = parser.add_mutually_exclusive_group()
-    stopping.add_argument(
-        "--writers-stopped", action="store_true", help="do not ask: the writers are stopped already"
-    )
+    add_consent(stopping, "--writers-stopped", "do not ask: the writers are stopped already")
     for group, flag, text in (
         (stopping, "--stop-writers", "do not ask: this shell command stops the writers"),
         (parser, "--move-clients", "the shell command that starts all clients at the target"),
@@ -54,18 +54,15 @@ def add_switch(commands: Any) -> None:
         parser.add_argument(
             "--compare-first",
             choices=("sample", "all"),
-            help="what is compared while the writers still run (default: a sample, or all items if the follower"
-            " cannot make sure that they are right)",
+            help="what is compared while the writers still run (default: all)",
         )
     )
-    typed_only(
-        parser.add_argument(
-            "--ignore-unanswered",
-            action="store_true",
-            help="do not wait out the follower's writes that had no answer; one that arrives late can undo a"
-            " client's write",
-        )
+    add_consent(
+        parser,
+        "--ignore-unanswered",
+        "do not wait out the follower's writes that had no answer; one that arrives late can undo a client's write",
     )
+    add_leave_out(parser)
     add_dry_run(parser, "only check both sides, and compare as --compare-first says")
     typed_only(
         parser.add_argument(
@@ -75,14 +72,12 @@ def add_switch(commands: Any) -> None:
         )
     )
     way_back = parser.add_mutually_exclusive_group()
-    for flag, text in (
-        (
-            "--no-follow",
-            "end after the switch, and leave following back to `quorate copy --follow`",
-        ),
-        ("--one-way", "prepare no way back, and write nothing to the source"),
-    ):
-        way_back.add_argument(flag, action="store_true", help=text)
+    way_back.add_argument(
+        "--no-follow",
+        action="store_true",
+        help="end after the switch, and leave following back to `quorate copy --follow`",
+    )
+    add_consent(way_back, "--one-way", "prepare no way back, and write nothing to the source")
     way_back.add_argument(
         "--metrics",
         metavar="[HOST:]PORT",

@@ -2,11 +2,11 @@
 
     step       what it does                                                       who may write meanwhile
     inspect    reads the rows, and takes back an earlier run that did not commit  the old side
-    prepare    checks, switches on the new stream, and reads it for the way back  the old side
+    prepare    checks, protects the new table, reads its stream for the way back  the old side
     pause      stops the writers, drains, compares, ends the followers            nobody should; the old side can
     commit     one conditional write turns the note BEGUN into SWITCHED           from then on, the new side
     move       tells the clients                                                  the new side
-    finish     sets what was held back, watches the old side, frees the way back  the new side
+    finish     turns on time to live, watches the old side, frees the way back    the new side
 
 Invariants:
 
@@ -36,6 +36,7 @@ from cli.client.follower_state import StateTable
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
+from cli.copying.settings import Setting
 from cli.copying.switching import journal, late_writes, rehearsal, settings
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
@@ -191,7 +192,10 @@ class Switch:
         reached = journal.reached({n: journal.decode(n, row.note) for n, row in rows.items()})
         if reached is not None and reached.step in (Step.SWITCHED, Step.MOVED):
             self.written = Written.NEW  # known even if the old side does not answer
-        self._pairs = [Pair(self._old, self._new, each, rows[each[1]]) for each in self._names]
+        self._pairs = [
+            Pair(self._old, self._new, each, rows[each[1]], self._options.follower.leave_out)
+            for each in self._names
+        ]
         if reached is not None and reached.step is not Step.BEGUN:
             self.written = Written.NEW
         return reached
@@ -283,7 +287,8 @@ class Switch:
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:
-            view = pair.row.state.held_back.stream
+            is_left_out = Setting.STREAM in self._options.follower.leave_out
+            view = "" if is_left_out else pair.row.state.held_back.stream
             if view or self.has_way_back:
                 # On before the clients come, so that their first write is in it.
                 created_at = settings.await_stream(
@@ -292,6 +297,9 @@ class Switch:
                 if self.has_way_back:
                     since = max(self._new.timing.now_s(), created_at)
                     pair.start_skipping(since, self._options.follower)
+            pair.protections.refuse(
+                pair.protections.carry(settings.BEFORE_PAUSE, self._sayer(pair))
+            )
         if self.has_way_back:
             self._await(lambda pair: pair.back.progress().is_ready, "the way back")
             for pair in self._pairs:
@@ -349,36 +357,19 @@ class Switch:
         self._say(f"The writers will wait for about {least_s:.0f} to {most_s:.0f} s{more}.")
 
     def _finish(self) -> list[str]:
-        """Set what was held back, and watch the old side. Returns what needs attention, having said it."""
-        findings = []
-        for pair in self._pairs:
-            findings += self._set_held_back(pair)
+        """Turn on time to live, and watch the old side. Returns what needs attention, having said it."""
+        gaps = [
+            (pair, pair.protections.carry([Setting.TIME_TO_LIVE], self._sayer(pair)))
+            for pair in self._pairs
+        ]
         self._say(f"Watching {self._old.url} for {self._options.watch_s:g} s for late writes.")
-        findings += late_writes.watch(self._old, self._pairs, self._options)
-        # Said before DONE is noted, after which no run looks again.
+        findings = late_writes.watch(self._old, self._pairs, self._options)
+        # Before DONE is noted, after which no run comes here again.
         for line in findings:
             self._say(line)
+        for pair, lacking in gaps:
+            pair.protections.refuse(lacking)
         return findings
-
-    def _set_held_back(self, pair: Pair) -> list[str]:
-        """Give the new table the settings that the old one has now. Returns lines about those that are refused."""
-        new, name = self._new, pair.new_name
-        wanted: dict[str, Callable[[], None]] = {}
-        if attribute := settings.time_to_live_of(self._old, pair.old_name):
-            wanted[f"time to live by {attribute}"] = lambda: settings.turn_on_time_to_live(
-                new, name, attribute
-            )
-        if pair.old_table.get("DeletionProtectionEnabled"):
-            wanted["deletion protection"] = lambda: settings.protect(new, name)
-        refused = []
-        for what, turn_on in wanted.items():
-            try:
-                turn_on()
-            except Refused as refusal:
-                refused.append(f"{name}: {what} is NOT on; switch it on yourself: {refusal}")
-            else:
-                self._say(f"{name}: {what} is on")
-        return refused
 
     def _write_notes(self, step: Step) -> None:
         for pair in self._pairs:

@@ -9,12 +9,13 @@ from typing import Final
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
-from cli.client.follower_state import Doubts, Phase
+from cli.client.follower_state import Phase
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
-from cli.client.tables import ITEMS_STATE_TABLE, describe
+from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
+from cli.copying.settings import Setting
 from cli.copying.switching import settings
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import UNANSWERED, Pair
@@ -38,14 +39,14 @@ def check(
             f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
         )
     settings.check_usable(pair.new_table, new.url)
-    pair.expiries = (
-        settings.time_to_live_of(old, pair.old_name),
-        settings.time_to_live_of(new, pair.new_name),
-    )
-    for warning in settings.check_time_to_live(*pair.expiries, new, pair.new_name):
-        say(warning)
-    if pair.old_table.get("DeletionProtectionEnabled"):
-        settings.check_may_protect(new, pair.new_table)
+    pair.expiries = expiry_attribute(old, pair.old_name), expiry_attribute(new, pair.new_name)
+    if Setting.TIME_TO_LIVE not in options.follower.leave_out:
+        for warning in settings.check_time_to_live(*pair.expiries, new, pair.new_name):
+            say(warning)
+    # The old table may have its stream only for the follower's sake.
+    streams = [Setting.STREAM] if pair.row.state.held_back.stream else []
+    if gaps := pair.protections.check([*settings.BEFORE_PAUSE, *streams]):
+        say(f"will get before the pause: {', '.join(each.what for each in gaps)}")
     settings.check_may_read(old, pair.old_table)
     settings.check_may_read(new, pair.new_table)
     _check_may_watch(Stream(old, pair.row.state.stream_arn))
@@ -55,8 +56,7 @@ def check(
         except Refused as refusal:
             raise no_way_back(refusal) from None
     _check_jobs(old, pair.old_name, say)
-    lacking = settings.not_carried_over(old, pair.old_table, new, pair.new_table)
-    say(f"not carried over: {', '.join((*lacking, settings.UNSEEN))}")
+    say(f"not carried over: {settings.UNSEEN}")
 
 
 def no_way_back(refusal: Refused) -> CommandFailed:
@@ -98,16 +98,10 @@ def _check_jobs(old: Endpoint, name: str, say: Callable[[str], None]) -> None:
 def compare_first(
     old: Endpoint, new: Endpoint, pair: Pair, options: Options, say: Callable[[str], None]
 ) -> None:
-    """Compare a sample, or all items. The pause compares only those that have changed last."""
-    doubts = pair.row.state.doubts or Doubts()
-    is_doubted = doubts.needs_comparison and options.compares_first != "sample"
-    is_whole = is_doubted or options.compares_first == "all"
+    """Compare all items, or a sample. The pause compares only those that have changed last."""
+    is_whole = not options.compares_sample
     if pair.has_unanswered_writes:
         say(f"warning: {UNANSWERED}")
-    if is_doubted:
-        say(
-            "the follower cannot make sure that every item is right; --compare-first sample ignores that"
-        )
     if is_whole:
         say("comparing all items, while the writers go on")
     tables = pair.old_table, pair.new_table
@@ -137,17 +131,15 @@ def compare_first(
         return
     for line in results.lines(result):
         say(line.removeprefix(f"{pair.new_name}: "))
-    # A target may have had items of its own from the start. One that the clients have left must not, and
-    # in a doubted one they may be deleted items that a late write has brought back.
-    row = row_if_allowed(old, pair.old_table)
-    is_way_back = row is not None and row.state.progress.phase is Phase.ENDED
-    if result.different > (0 if is_way_back or is_doubted else result.counts[results.Kind.EXTRA]):
-        raise CommandFailed(
-            f"{pair.new_name} differs between the sides. Find out why, and then run quorate compare --repair"
-        )
     if is_whole and result.counts[results.Kind.LAGGING]:
         raise CommandFailed(f"{pair.new_name} cannot be compared, because its follower is behind")
-    if is_way_back and not (is_whole or options.compares_all):
-        say(
-            "a stray write since the first switch may lie outside the sample: see --compare-first all"
+    # An item that only the new side has may be its own, but as well one that the old side has deleted.
+    extra = result.counts[results.Kind.EXTRA]
+    row = row_if_allowed(old, pair.old_table)
+    is_way_back = row is not None and row.state.progress.phase is Phase.ENDED
+    if result.different > (0 if is_whole or is_way_back else extra):
+        advice = ". With --compare-first sample, the new side may keep items of its own"
+        raise CommandFailed(
+            f"{pair.new_name} differs between the sides. Find out why, and then run quorate compare --repair"
+            + advice * (result.different == extra and not is_way_back)
         )

@@ -79,10 +79,12 @@ def _run(
         quiet_s=flags.quiet_for,
         watch_s=flags.watch,
         compares_all=flags.compare_all,
-        compares_first=flags.compare_first,
+        compares_sample=flags.compare_first == "sample",
         ignores_unanswered=flags.ignore_unanswered,
         is_one_way=flags.one_way,
-        follower=following.Options(parallel=flags.parallel, empty_pages=flags.empty_pages),
+        follower=following.Options(
+            parallel=flags.parallel, empty_pages=flags.empty_pages, leave_out=tuple(flags.leave_out)
+        ),
     )
     with ExitStack() as stack:
         try:

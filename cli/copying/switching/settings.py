@@ -1,4 +1,4 @@
-"""What a switch does about everything but items: it checks permissions, sets settings and names what stays behind.
+"""What a switch does about everything but items: it checks permissions, and switches on the new stream.
 
 All functions raise `CommandFailed` if a side cannot be reached.
 """
@@ -9,14 +9,18 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from cli.base.failures import CommandFailed
-from cli.client.definitions import Members, keys_of, left_behind, stream_of
+from cli.client.definitions import Members, keys_of, stream_of
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.tables import UNKNOWN_OPERATION, await_table, time_to_live
+from cli.client.tables import await_table
+from cli.copying.settings import Setting
 
 UNSEEN: Final = "triggers, auto scaling, alarms and IAM policies"
 """What other services keep about a table. DynamoDB's API does not show it, so it is always named."""
-OPTIONAL_S: Final = 1.0
-"""How long a question is repeated that only serves a warning. Emulators answer HTTP 500 to what they lack."""
+BEFORE_PAUSE: Final = tuple(
+    each for each in Setting if each not in (Setting.STREAM, Setting.TIME_TO_LIVE)
+)
+"""The settings that the new table has before the writers stop. `await_stream` switches its stream on, and its time
+to live would delete items that the follower still writes."""
 _ALREADY_OFF: Final = "already disabled"
 
 
@@ -59,13 +63,6 @@ def _absent_key(table: Mapping[str, Any]) -> Members:
     return {name: {kind: values[kind]()} for name, kind in keys_of(table).items()}
 
 
-def check_may_protect(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
-    """Show that a table without deletion protection may get it, by asking for none."""
-    if not table.get("DeletionProtectionEnabled"):
-        request = {"TableName": table["TableName"], "DeletionProtectionEnabled": False}
-        _call_for_permission(endpoint, "UpdateTable", request)
-
-
 def check_time_to_live(old_attribute: str, attribute: str, new: Endpoint, name: str) -> list[str]:
     """Show that the new table can get the old one's time to live. Returns warnings."""
     if attribute and not old_attribute:
@@ -97,21 +94,18 @@ def _call_for_permission(endpoint: Endpoint, operation: str, request: Members) -
     return ""
 
 
-def time_to_live_of(endpoint: Endpoint, name: str) -> str:
-    """Return the attribute of a table's time to live; empty if it is off, or the endpoint has none."""
-    try:
-        return str(time_to_live(endpoint, name).get("AttributeName", ""))
-    except Refused as refusal:
-        if refusal.code in UNKNOWN_OPERATION:
-            return ""
-        raise
-
-
 def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], None]) -> float:
     """Switch a table's stream on unless it has one. Returns the time of its creation, once it can be read."""
     if stream_of(await_table(endpoint, name)) is None:
         say(f"switching on a stream of {view} at {endpoint.url}")
-        _update(endpoint, name, StreamSpecification={"StreamEnabled": True, "StreamViewType": view})
+        wish = {"StreamEnabled": True, "StreamViewType": view}
+        try:
+            endpoint.call("UpdateTable", {"TableName": name, "StreamSpecification": wish})
+        except Refused:
+            if (
+                stream_of(await_table(endpoint, name)) != view
+            ):  # else an earlier attempt has arrived
+                raise
     pauses = endpoint.pauses()
     while True:
         table = await_table(endpoint, name)
@@ -128,84 +122,3 @@ def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], 
             if stream.get("StreamStatus") == "ENABLED":
                 return float(stream.get("CreationRequestDateTime", 0))
         pauses.wait(f"the stream of {name} at {endpoint.url} does not become ENABLED")
-
-
-def turn_on_time_to_live(endpoint: Endpoint, name: str, attribute: str) -> None:
-    """Switch time to live on, unless it is. Raises `Refused`."""
-    if time_to_live_of(endpoint, name) == attribute:
-        return
-    on = {"Enabled": True, "AttributeName": attribute}
-    try:
-        endpoint.call("UpdateTimeToLive", {"TableName": name, "TimeToLiveSpecification": on})
-    except Refused:
-        if time_to_live_of(endpoint, name) != attribute:  # else an earlier attempt has arrived
-            raise
-
-
-def protect(endpoint: Endpoint, name: str) -> None:
-    """Switch deletion protection on, unless it is. Raises `Refused`."""
-    if not await_table(endpoint, name).get("DeletionProtectionEnabled"):
-        _update(endpoint, name, DeletionProtectionEnabled=True)
-
-
-def _update(endpoint: Endpoint, name: str, **change: Any) -> None:
-    """Send UpdateTable. A refusal is no error if the table has the setting: an earlier attempt may have arrived."""
-    try:
-        endpoint.call("UpdateTable", {"TableName": name, **change})
-    except Refused:
-        table = await_table(endpoint, name)
-        if "StreamSpecification" in change:
-            is_set = stream_of(table) == change["StreamSpecification"]["StreamViewType"]
-        else:
-            is_set = change.items() <= table.items()
-        if not is_set:
-            raise
-
-
-def not_carried_over(
-    old: Endpoint, old_table: Members, new: Endpoint, new_table: Members
-) -> list[str]:
-    """Name what the old table has, the new one lacks, and the switch does not set."""
-    # These two are set by the switch.
-    settled = old_table | {"DeletionProtectionEnabled": False, "StreamSpecification": None}
-    lacking = left_behind(settled, new_table)
-    for what, has in (
-        ("point-in-time recovery", _has_recovery),
-        ("the resource policy", _has_policy),
-        ("Kinesis destinations", _has_destinations),
-    ):
-        try:
-            if _asks(has, old, old_table) and not _asks(has, new, new_table):
-                lacking.append(what)
-        except CommandFailed as error:
-            lacking.append(
-                f"perhaps {what} ({error.code if isinstance(error, Refused) else 'no answer'})"
-            )
-    return lacking
-
-
-def _asks(has: Callable[[Endpoint, Members], bool], endpoint: Endpoint, table: Members) -> bool:
-    try:
-        return has(endpoint.with_retries(OPTIONAL_S), table)
-    except Refused as refusal:
-        if refusal.code in (*UNKNOWN_OPERATION, "PolicyNotFoundException"):
-            return False
-        raise
-
-
-def _has_recovery(endpoint: Endpoint, table: Members) -> bool:
-    answer = endpoint.call("DescribeContinuousBackups", {"TableName": table["TableName"]})
-    backups = answer.get("ContinuousBackupsDescription") or {}
-    recovery = backups.get("PointInTimeRecoveryDescription") or {}
-    return recovery.get("PointInTimeRecoveryStatus") == "ENABLED"
-
-
-def _has_policy(endpoint: Endpoint, table: Members) -> bool:
-    request = {"ResourceArn": table.get("TableArn", "")}
-    return bool(endpoint.call("GetResourcePolicy", request).get("Policy"))
-
-
-def _has_destinations(endpoint: Endpoint, table: Members) -> bool:
-    answer = endpoint.call("DescribeKinesisStreamingDestination", {"TableName": table["TableName"]})
-    destinations = answer.get("KinesisDataStreamDestinations") or ()
-    return any(each.get("DestinationStatus") == "ACTIVE" for each in destinations)

@@ -88,12 +88,12 @@ def test_out_and_in_again(kind: type[Server], tmp_path: Path) -> None:
         client.update_time_to_live(TableName="orders", TimeToLiveSpecification=live)
         fill(client, "orders", ITEMS)
         told = shell(
-            f"quorate copy --from {ours.endpoint} --to {theirs.endpoint}\n"
+            f"quorate copy --from {ours.endpoint} --to {theirs.endpoint} || test $? = 4\n"
             f"quorate copy --from {theirs.endpoint} --to {ours.endpoint} orders=back",
             tmp_path,
         )
         print(f"\n{kind.program}:\n{told}")
-        assert told.count(f"{ITEMS} items copied; both tables have that many") == 2
+        assert told.count(f"{ITEMS} items copied; both tables have the same items") == 2
         assert items(client, "back") == items(client, "orders")
         back = client.describe_table(TableName="back")["Table"]
         for indexes in ("GlobalSecondaryIndexes", "LocalSecondaryIndexes"):
@@ -174,6 +174,11 @@ def test_the_four_steps_with_another_quorate_in_the_place_of_aws(
             last = steps[3].replace("--from aws --from-region eu-west-1", f"--from {old.endpoint}")
             assert old.endpoint in last
             assert shell(last, tmp_path, **variables) == "orders: settings copied\n"
+            assert "ENABLED" in str(
+                target.describe_continuous_backups(TableName="orders")[
+                    "ContinuousBackupsDescription"
+                ]["PointInTimeRecoveryDescription"]
+            )
             arn = target.describe_table(TableName="orders")["Table"]["TableArn"]
             assert target.list_tags_of_resource(ResourceArn=arn)["Tags"] == [
                 {"Key": "a", "Value": "b"}

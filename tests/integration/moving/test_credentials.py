@@ -398,10 +398,10 @@ def test_the_sdk_chooses_the_hosts_of_aws(home, monkeypatch, variables, config, 
 
 
 @pytest.mark.usefixtures("without_sdk")
-def test_a_choice_of_hosts_is_not_ignored_in_silence_without_the_sdk(monkeypatch, capsys):
+def test_a_choice_of_hosts_is_refused_without_the_sdk(monkeypatch):
     monkeypatch.setenv("AWS_USE_FIPS_ENDPOINT", "true")
-    assert opened("plain", "us-east-2").url == f"https://{USUAL}"
-    assert "use_fips_endpoint needs the AWS SDK" in capsys.readouterr().err
+    with pytest.raises(CommandFailed, match="use_fips_endpoint needs the AWS SDK"):
+        opened("plain", "us-east-2")
 
 
 def test_the_authority_of_requests_counts_unless_aws_has_its_own(aws, home, monkeypatch):

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from cli.client import endpoints
+from cli.client.writing import Writer
 from cli.main import main
 from quorate.testing import Database, local
 
@@ -115,7 +116,7 @@ def test_a_table_arrives_whole_through_throttling_and_lost_answers(sides, capsys
     ]
     assert copy(sides, "orders=moved", "--parallel", "3") == 0
     assert all(fault.hits for fault in faults)
-    assert capsys.readouterr().out == "moved: 124 items copied; both tables have that many\n"
+    assert capsys.readouterr().out == "moved: 124 items copied; both tables have the same items\n"
     assert items(target, "moved") == items(source, "orders")
     made = target.describe_table(TableName="moved")["Table"]
     for kind in ("GlobalSecondaryIndexes", "LocalSecondaryIndexes"):
@@ -140,9 +141,32 @@ def test_refused_items_are_named_and_counted_and_stop_no_other(sides, capsys) ->
     assert "--into-existing" in capsys.readouterr().err
     assert copy(sides, "--into-existing", "--parallel", "1") == 1
     out, err = capsys.readouterr()
-    assert "29 items copied, 1 REFUSED; COUNTS DIFFER: the source has 30 now, the target 29" in out
+    assert "29 items copied, 1 REFUSED" in out
+    assert "DIFFERENT: 30 items compared, 1 missing at the target" in out
     assert "not copied: index byg" in out
     assert '{"pk":{"S":"ü/7"},"sk":{"N":"7"}} is refused' in err
+
+
+def test_items_that_are_updated_during_the_copy_fail_it(sides, capsys, monkeypatch) -> None:
+    source, write = sides[0].client(), Writer.write
+    fill(source, "orders", 200)
+
+    def write_and_update(writer: Writer, batch: list[Any]) -> None:
+        write(writer, batch)
+        items = [json.loads(bytes(each))["PutRequest"]["Item"] for each in batch]
+        newer = [item_of(int(each["sk"]["N"])) | {"n": {"N": "2"}} for each in items]
+        source.batch_write_item(
+            RequestItems={"orders": [{"PutRequest": {"Item": each}} for each in newer]}
+        )
+
+    monkeypatch.setattr(Writer, "write", write_and_update)
+    assert copy(sides, "--parallel=1") == 1
+    assert "DIFFERENT: 200 items compared, 200 with other content" in capsys.readouterr().out
+
+
+def test_a_table_is_not_copied_over_itself(sides, capsys) -> None:
+    assert copy((sides[0], sides[0]), "--into-existing") == 1
+    assert "is the source itself" in capsys.readouterr().err
 
 
 def test_nothing_is_made_unless_all_tables_can_be(sides, capsys) -> None:
@@ -179,10 +203,9 @@ def test_each_side_has_its_own_key(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         (tmp_path / ".aws/credentials").write_text(
             f"[w]\naws_access_key_id={writer.access_key}\naws_secret_access_key={writer.secret_key}\n"
         )
-        assert copy((root, root), "old=new", "--to-profile", "w") == 0
-        out = capsys.readouterr().out
-        assert "3 items copied" in out
-        assert "not copied: tags" in out
+        unread = "--leave-out=tags", "--leave-out=policies"
+        assert copy((root, root), "old=new", "--to-profile", "w", *unread) == 0
+        assert "3 items copied" in capsys.readouterr().out
 
 
 # --- incremental exports, in the shape of AWS's
@@ -232,8 +255,8 @@ def change(number: int, value: str | None) -> str:
     return json.dumps({"Metadata": {"WriteTimestampMicros": {"N": "1"}}, "Keys": keys, **image})
 
 
-def apply(database: Database, place: Path) -> int:
-    return main(["copy", "--from-export", str(place), "--to", database.endpoint])
+def apply(database: Database, place: Path, *words: str) -> int:
+    return main(["copy", "--from-export", str(place), "--to", database.endpoint, *words])
 
 
 def test_exports_are_applied_in_the_order_of_their_periods(sides, tmp_path: Path, capsys) -> None:
@@ -248,11 +271,11 @@ def test_exports_are_applied_in_the_order_of_their_periods(sides, tmp_path: Path
         '$ion_1_0 {Keys:{pk:"a",sk:2d3},NewImage:{pk:"a",sk:2d3,v:"ion"}}',
     ]
     write_export(tmp_path, (3, 4), ion, "ION")
-    assert apply(sides[0], first) == 0
+    assert apply(sides[0], first, "--unfiltered") == 0
     assert len(values()) == 59
-    assert apply(sides[0], tmp_path) == 0
+    assert apply(sides[0], tmp_path, "--unfiltered") == 0
     assert values() == {"1": "second", "3": "first", "2000": "ion"}
-    assert "118 changes applied; it is as of 2026-01-14 04:00:00" in capsys.readouterr().out
+    assert "59 changes applied; it is as of 2026-01-14 04:00:00" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

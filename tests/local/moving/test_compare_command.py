@@ -142,7 +142,7 @@ def test_a_scan_that_fails_is_not_called_equal(sides, capsys, monkeypatch):
 
 
 def test_a_sample_says_what_it_proves(sides, capsys):
-    assert compare(sides, "--sample", "10", "--rate", "1000") == 0
+    assert compare(sides, "--sample", "10", "--rate", "1000") == 4
     assert "a sample proves nothing about the other items" in capsys.readouterr().out
 
 

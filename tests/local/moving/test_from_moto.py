@@ -137,7 +137,7 @@ def test_a_profile_with_a_role_signs_for_the_bucket_of_exports(moto, environment
     with local() as ours:
         ours.create_table(TableName="orders", **DEFINITION)
         command = [sys.executable, "-m", "quorate", "copy", "--from-export", "s3://moving"]
-        command += ["--to", ours.endpoint, "--from-profile", "shop"]
+        command += ["--to", ours.endpoint, "--from-profile", "shop", "--unfiltered"]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
         assert [item["v"] for item in items(ours.client(), "orders")] == [{"S": "exported"}]

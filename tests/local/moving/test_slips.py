@@ -124,6 +124,91 @@ def test_a_repair_with_the_sides_exchanged_asks_a_person_and_refuses_a_script(si
     assert (sides.run(*repair, "--yes", is_back=True), sides.counts()) == (0, [0, 0])
 
 
+@pytest.mark.parametrize("slip", ["deletes", "overwrites", "brings back"])
+def test_a_repair_without_a_terminal_changes_none_of_200_items(sides, slip):
+    written, copy = sides.old.client(), sides.new.client()
+    fill(written, "orders", 200)
+    if slip != "deletes":
+        fill(copy, "orders", 400 if slip == "brings back" else 200)
+    if slip == "overwrites":
+        newer = [item_of(number) | {"n": {"N": "2"}} for number in range(200)]
+        for item in newer:
+            written.put_item(TableName="orders", Item=item)
+    before = items(written, "orders")
+    assert sides.run("compare", "--repair", "--lag=0", is_back=True) == 1
+    assert (len(before), items(written, "orders")) == (200, before)
+    assert slip in sides.err
+    assert sides.err.endswith("give --yes\n")
+
+
+def test_exports_that_are_applied_again_undo_no_write_of_a_client(sides, tmp_path, capsys):
+    def values():
+        return {each["sk"]["N"]: each["v"]["S"] for each in items(client, "orders")}
+
+    def run(place=tmp_path):
+        return apply(sides.new, place, "--unfiltered")
+
+    client = sides.new.client()
+    write_export(tmp_path, (1, 2), [change(1, "exported"), change(2, "exported")])
+    assert run() == 0
+    client.put_item(TableName="orders", Item=json.loads(change(1, "client's"))["NewImage"])
+    client.delete_item(TableName="orders", Key=json.loads(change(2, None))["Keys"])
+    assert (run(), values()) == (0, {"1": "client's"})
+    assert "skips 1 export that it has got before" in capsys.readouterr().out
+
+    after_a_gap = write_export(tmp_path, (3, 4), [change(4, "exported")])
+    assert (run(after_a_gap), values()) == (1, {"1": "client's"})
+    assert "no export has the changes from 2026-01-14 02:00" in capsys.readouterr().err
+    write_export(tmp_path, (2, 3), [change(3, "exported")])
+    assert (run(), values()) == (0, {"1": "client's", "3": "exported", "4": "exported"})
+    older = write_export(tmp_path / "other", (0, 1), [change(1, "older")])
+    assert (run(older), values()["1"]) == (1, "client's")
+
+    sides.new.client().delete_table(TableName="orders")
+    client.get_waiter("table_not_exists").wait(
+        TableName="orders", WaiterConfig={"Delay": 0.05, "MaxAttempts": 600}
+    )
+    sides.new.create_table(TableName="orders", **DEFINITION)
+    assert (run(), len(values())) == (0, 4)
+
+
+def test_a_stored_note_of_exports_is_read_and_a_newer_one_is_refused(sides, tmp_path, capsys):
+    name = write_export(tmp_path, (1, 2), [change(1, "exported")]).name
+    assert apply(sides.new, tmp_path, "--unfiltered", "--dry-run") == 0
+    client, key = sides.new.client(), {"target_table": {"S": "orders:exports"}}
+    assert client.list_tables()["TableNames"] == ["orders"]
+    sides.new.create_table(
+        TableName="quorate-copy-state",
+        KeySchema=[{"AttributeName": "target_table", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "target_table", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    table = client.describe_table(TableName="orders")["Table"]
+    target = {"url": "", "name": "orders", "arn": table["TableArn"], "table_id": table["TableId"]}
+    applied = {"export_ids": [name], "until": "2026-01-14T02:00:00Z", "refused": 2}
+    note = {
+        "target": target | {"created_at": int(table["CreationDateTime"].timestamp())},
+        "sources": {"arn:aws:dynamodb:us-east-1:123456789012:table/orders": applied},
+    }
+    for version, code, text in ((1, 4, "refused 2 changes before"), (2, 1, "has version 2")):
+        row = key | {"note": {"S": json.dumps(note | {"version": version})}}
+        client.put_item(TableName="quorate-copy-state", Item=row)
+        assert (apply(sides.new, tmp_path, "--unfiltered"), items(client, "orders")) == (code, [])
+        assert text in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("doubt", ["is not finished", "has a filter"])
+def test_an_export_that_may_lack_changes_shows_in_the_exit_code(sides, tmp_path, capsys, doubt):
+    write_export(tmp_path, (1, 2), [change(1, "first")])
+    summary = write_export(tmp_path, (2, 3), [change(1, "second")]) / "manifest-summary.json"
+    summary.with_suffix(".md5").unlink()
+    summary.write_text(json.dumps(json.loads(summary.read_text()) | {"hasFilter": True}))
+    if doubt == "is not finished":
+        summary.unlink()
+    assert apply(sides.new, tmp_path, "--unfiltered") == 4
+    assert doubt in capsys.readouterr().err
+
+
 def test_a_time_without_a_zone_is_refused_where_the_zone_is_not_utc(sides, monkeypatch, request):
     request.addfinalizer(time.tzset)
     answer_on_a_terminal(monkeypatch, "yes\n")
@@ -158,11 +243,12 @@ def test_an_export_with_a_projection_strips_no_item(sides, tmp_path, monkeypatch
     assert (apply(sides.new, tmp_path), items(client, "orders")) == (1, [whole])
     assert "has the projection 'pk, sk, v'" in capsys.readouterr().err
     client.put_item(TableName="orders", Item=json.loads(change(1, "old"))["NewImage"])
-    assert (apply(sides.new, tmp_path), items(client, "orders")[0]["v"]) == (0, {"S": "new"})
+    assert (apply(sides.new, tmp_path), items(client, "orders")[0]["v"]) == (4, {"S": "new"})
+    assert "has a filter" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    ("old_image", "code", "warns"), [("projected", 1, True), ("whole", 0, False), (None, 1, True)]
+    ("old_image", "code", "warns"), [("projected", 1, True), ("whole", 4, False), (None, 1, True)]
 )
 def test_old_images_tell_a_projection_from_a_removal(
     sides, tmp_path, capsys, old_image, code, warns
@@ -179,7 +265,7 @@ def test_old_images_tell_a_projection_from_a_removal(
         code,
         warns,
     )
-    if code:
+    if code == 1:
         assert items(client, "orders") == [whole]
         assert (
             main(["copy", f"--from-export={tmp_path}", "--to", sides.new.endpoint, "--unfiltered"])
@@ -188,14 +274,14 @@ def test_old_images_tell_a_projection_from_a_removal(
     assert len(items(client, "orders")) == 150
 
 
-@pytest.mark.parametrize(("suspects_max", "code"), [(1, 0), (0, 1)])
+@pytest.mark.parametrize(("suspects_max", "code"), [(1, 4), (0, 1)])
 def test_exports_can_be_applied_again_after_a_later_one_has_added_an_attribute(
     sides, tmp_path, monkeypatch, suspects_max, code
 ):
     monkeypatch.setattr("cli.copying.projections.SUSPECTS_MAX", suspects_max)
     write_export(tmp_path, (1, 2), [change(1, "first")])
     write_export(tmp_path, (2, 3), [change(1, "second").replace('"v"', '"w"')])
-    assert [apply(sides.new, tmp_path), apply(sides.new, tmp_path)] == [0, code]
+    assert [apply(sides.new, tmp_path, *words) for words in ((), ("--forget",), ())] == [4, 0, code]
 
 
 @pytest.mark.parametrize("first", ["keeps it", "removes it", "is projected too"])
@@ -207,7 +293,9 @@ def test_only_an_export_that_shows_an_attribute_may_remove_it(sides, tmp_path, f
     write_export(tmp_path, (1, 2), [json.dumps(earlier)])
     write_export(tmp_path, (2, 3), [change(1, "second")])
     code = apply(sides.new, tmp_path)
-    assert code == (items(client, "orders") == [whole]) == (first != "removes it")
+    assert (code, items(client, "orders") == [whole]) == (
+        (4, False) if first == "removes it" else (1, True)
+    )
 
 
 def test_an_export_that_cannot_be_checked_is_refused(sides, tmp_path, capsys):

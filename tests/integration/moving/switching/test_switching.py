@@ -171,7 +171,7 @@ def test_a_strangers_write_to_the_new_side_is_found(is_before):
             there.put(STRAY)
         else:
             stage.application.after = lambda event: there.put(STRAY)
-        run = stage.switch(compares_all=is_before)
+        run = stage.switch(compares_all=is_before, compares_sample=True)
         assert_not_switched(stage, run, '{"pk":{"S":"stray"}} is only at the target')
 
 
@@ -193,12 +193,17 @@ def test_a_last_change_that_the_follower_has_got_wrong_is_found():
 def test_a_setting_that_is_refused_after_the_commit_is_reported():
     with Stage() as stage:
         refusal = ValidationError("Time to live has been modified multiple times")
-        stage.application.after = lambda event: stage.new.refuse("UpdateTimeToLive", refusal)
+        refusals = []
+        stage.application.after = lambda event: (
+            event == "move" and refusals.append(stage.new.refuse("UpdateTimeToLive", refusal))
+        )
         run = stage.switch()
         assert run.code == 3
-        assert "orders: time to live by until is NOT on" in run.text
+        assert "would lack what orders has: time to live by until" in run.text
         assert stage.new.tables["orders"].is_protected
-        assert stage.switch().code == 0
+        assert stage.switch().code == 3
+        refusals[0].times = 0
+        assert (stage.switch().code, stage.new.tables["orders"].time_to_live) == (0, "until")
         stage.follow_back()
 
 
@@ -222,11 +227,15 @@ def test_a_missing_permission_is_found_while_the_writers_still_run(side, operati
 
 
 def test_what_an_emulator_cannot_describe_does_not_hold_the_switch_up():
+    def fail(call, deliver):
+        if call.operation != "DescribeKinesisStreamingDestination":
+            return deliver()
+        failures.append(call)
+        return 500, b"Internal Server Error"
+
+    failures = []
     with Stage(quirks=FRIENDLY) as stage:
-        refusal = stage.old.refuse("DescribeKinesisStreamingDestination", InternalServerError())
-        run = stage.switch()
-        assert (run.code, refusal.hits < 10) == (0, True)
-        assert "not carried over: perhaps Kinesis destinations (no answer)" in run.text
+        assert (stage.switch(around=fail).code, 0 < len(failures) < 10) == (0, True)
 
 
 def test_another_time_to_live_at_the_new_side_is_refused():
@@ -290,7 +299,8 @@ def test_one_way_needs_neither_the_new_stream_nor_a_scan_and_says_what_it_has_no
     with Stage(quirks=FRIENDLY) as stage:
         stage.new.refuse("DescribeStream")
         stage.new.refuse("Scan")
-        assert (run := stage.switch(is_one_way=True)).code == 0, run.text
+        assert_not_switched(stage, stage.switch(is_one_way=True), "dynamodb:Scan")
+        assert (run := stage.switch(is_one_way=True, compares_sample=True)).code == 0, run.text
         assert "NO SAMPLE was compared" in run.text
         assert stage.has_all(stage.new)
 
@@ -312,25 +322,20 @@ def test_a_stray_write_outside_the_sample_is_found_before_the_writers_stop(monke
         stage.follow_back()
         stage.old.tables["orders"].put(STRAY)
         stage.clock.advance(600)  # the pause compares the keys of recent writes
-        run = stage.switch(is_back=True, compares_first="all")
+        run = stage.switch(is_back=True)
         assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
         assert '{"pk":{"S":"stray"}} is only at the target' in run.text
-        run = stage.switch(is_back=True)
-        assert (run.code, "see --compare-first all" in run.text) == (0, True), run.text
+        assert stage.switch(is_back=True, compares_sample=True).code == 0
 
 
-def test_all_items_are_compared_if_the_follower_has_lost_keys(monkeypatch):
+def test_an_item_that_only_the_new_side_has_refuses_the_switch(monkeypatch):
     monkeypatch.setattr(Comparison, "of_sample", lambda self, _: self.of_keys([]))
-    monkeypatch.setattr("cli.copying.following.unanswered.KEYS_MAX", 0)
     with Stage(quirks=FRIENDLY) as stage:
-        stage.new.refuse("BatchWriteItem", InternalServerError("Failed"), times=1)
-        stage.application.write()
-        stage.await_all(stage.new)
         stage.new.tables["orders"].put(STRAY)
         run = stage.switch()
         assert (run.code, stage.application.events) == (1, []), run.text
         assert '{"pk":{"S":"stray"}} is only at the target' in run.text
-        assert stage.switch(compares_first="sample").code == 0
+        assert stage.switch(compares_sample=True).code == 0
 
 
 def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():

@@ -1,0 +1,397 @@
+"""What a table has beside its items, whether the target has it too, and how the target gets it.
+
+`copy`, `copy --follow` and `switch` all ask here, and differ only in when they ask for what. Each setting is either
+seen at the target, or waived with `--leave-out`, or a `Gap`. One that a side does not let the caller read is a gap
+too. An emulator that lacks the operation has no such setting.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
+from functools import cached_property, partial
+from typing import Any, Final, NamedTuple
+
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, creation, index_names, stream_of
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.tables import (
+    UNKNOWN_OPERATION,
+    await_table,
+    create_table,
+    describe,
+    described,
+    expiry_attribute,
+    has_items,
+    tag_list,
+    tags_of,
+)
+from cli.copying.denials import denies_by_account, lacks_denial
+from cli.copying.settings import Setting
+from datamodel.policies.moving import UnmovablePolicy, moved_document
+
+GUARDS: Final = (Setting.AUTHENTICATION, Setting.ENCRYPTION, Setting.TAGS, Setting.POLICIES)
+"""The settings that decide who can read the items, so the target has them before the first one. Tags are among
+them, because policies of IAM, which the API does not show, may test them."""
+SETTLE_S: Final = 120.0
+"""How long a setting that was accepted may take to show. A change of the key takes longest."""
+EMULATOR_SETTLE_S: Final = 1.0
+"""The same at an emulator, which may accept a setting and ignore it."""
+RECOVERY_DAYS: Final = 35
+"""The period of recovery at an endpoint that names none."""
+_LACKING: Final = (*UNKNOWN_OPERATION, "HTTP 500")
+"""How emulators answer an operation that they lack."""
+_OWN_TAGS: Final = "quorate:"
+"""Begins the tags in which `quorate apply` keeps its record of one table."""
+
+
+class Gap(NamedTuple):
+    """Something that the source has, and that the target is not known to have.
+
+    Attributes:
+        what: Its name, for the user.
+        obstacle: Why the target cannot get it from this command; empty if it can.
+        close: Gives it to the target. Raises `Refused`.
+    """
+
+    setting: Setting
+    what: str
+    obstacle: str = ""
+    close: Callable[[], object] = lambda: None
+
+    def __str__(self) -> str:
+        return f"{self.what} ({self.obstacle})"
+
+
+class _Side:
+    """One endpoint, and what it does for all its tables."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+
+    @cached_property
+    def _hello(self) -> Members:
+        return self.endpoint.hello()
+
+    @property
+    def is_emulator(self) -> bool:
+        return not (self.endpoint.is_aws or self._hello)
+
+    @property
+    def authenticates(self) -> bool:
+        return self.endpoint.is_aws or self._hello.get("mode") == "enforce"
+
+    @property
+    def encrypts(self) -> bool:
+        return self.endpoint.is_aws or self._hello.get("encrypts") is True
+
+    def ask(self, operation: str, request: Members, client: Endpoint | None = None) -> Members:
+        """Return the answer to a question; an empty one from an emulator that lacks the operation."""
+        lacking = _LACKING if self.is_emulator else ()
+        try:
+            return dict((client or self.endpoint).call(operation, request, permanent=lacking))
+        except Refused as refusal:
+            if refusal.code in (*lacking, "PolicyNotFoundException"):
+                return {}
+            raise
+
+    def tags(self, table: Members) -> dict[str, str]:
+        try:
+            return tags_of(self.endpoint, table)
+        except Refused as refusal:
+            if refusal.code in UNKNOWN_OPERATION:
+                return {}
+            raise
+
+    def policy(self, arn: str) -> str:
+        return str(self.ask("GetResourcePolicy", {"ResourceArn": arn}).get("Policy") or "")
+
+    def key_manager(self, arn: str) -> str:
+        """Return `AWS` or `CUSTOMER`; empty if the side's KMS does not know the key, or does not tell."""
+        with suppress(Refused):
+            kms = self.endpoint.service("kms", "TrentService")
+            found = self.ask("DescribeKey", {"KeyId": arn}, kms).get("KeyMetadata", {})
+            return str(found.get("KeyManager", ""))
+        return ""
+
+    def recovery_days(self, table: Members) -> int:
+        answer = self.ask("DescribeContinuousBackups", {"TableName": table["TableName"]})
+        backups = answer.get("ContinuousBackupsDescription") or {}
+        recovery = backups.get("PointInTimeRecoveryDescription") or {}
+        if recovery.get("PointInTimeRecoveryStatus") != "ENABLED":
+            return 0
+        return int(recovery.get("RecoveryPeriodInDays") or RECOVERY_DAYS)
+
+    def has_destinations(self, table: Members) -> bool:
+        answer = self.ask("DescribeKinesisStreamingDestination", {"TableName": table["TableName"]})
+        destinations = answer.get("KinesisDataStreamDestinations") or ()
+        return any(each.get("DestinationStatus") == "ACTIVE" for each in destinations)
+
+
+class Protections:
+    """The settings of one pair of tables, as they are at each call. Methods raise `CommandFailed` or `Stopped`."""
+
+    def __init__(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        names: tuple[str, str],
+        left_out: Collection[str],
+        kms_key: str = "",
+        *,
+        moves_items: bool = True,
+    ) -> None:
+        """Create it without a call.
+
+        Args:
+            source: The side that has the settings.
+            target: The side that is to have them.
+            names: The table's names at both.
+            left_out: The settings that are neither read nor given.
+            kms_key: The key for a target that has none, instead of the source's.
+            moves_items: False if the user has asked for the settings alone. Only then does a table that has items
+                get a key or a policy, which could lock its clients out.
+        """
+        self._source, self._target = _Side(source), _Side(target)
+        self._old, self._new = names
+        self._left_out, self._kms_key, self._moves_items = left_out, kms_key, moves_items
+        self._finders: dict[Setting, Callable[[Members, Members | None], Iterable[Gap]]] = {
+            Setting.AUTHENTICATION: self._authentication,
+            Setting.ENCRYPTION: self._encryption,
+            Setting.TAGS: self._tags,
+            Setting.POLICIES: self._policies,
+            Setting.RECOVERY: self._recovery,
+            Setting.DELETION_PROTECTION: self._deletion_protection,
+            Setting.STREAM: self._stream,
+            Setting.TIME_TO_LIVE: self._time_to_live,
+            Setting.INDEXES: self._indexes,
+            Setting.REPLICAS: self._replicas,
+            Setting.KINESIS: self._kinesis,
+        }
+
+    def gaps(self, settings: Iterable[Setting]) -> list[Gap]:
+        """Return what the target lacks of these settings. Its table need not exist."""
+        table = described(self._source.endpoint, self._old)
+        there = describe(self._target.endpoint, self._new)
+        gaps: list[Gap] = []
+        for setting in (each for each in settings if each not in self._left_out):
+            try:
+                gaps += self._finders[setting](table, there)
+            except Refused as refusal:
+                gaps.append(Gap(setting, f"perhaps {setting.replace('-', ' ')}", str(refusal)))
+        return gaps
+
+    def check(self, settings: Iterable[Setting]) -> list[Gap]:
+        """Refuse a target that cannot get these settings, and return those that it is going to get."""
+        gaps = self.gaps(settings)
+        self.refuse([each for each in gaps if each.obstacle])
+        return gaps
+
+    def create(self, table: Members, *, is_on_demand: bool) -> None:
+        """Create the target like the described source, with its key and tags. Its policy needs its ARN."""
+        request = creation(table, self._new, is_on_demand=is_on_demand)
+        if Setting.ENCRYPTION not in self._left_out and (key := self._wanted_key(table)):
+            request["SSESpecification"] = key
+        tags = {} if Setting.TAGS in self._left_out else self._source.tags(table)
+        create_table(self._target.endpoint, request, tags)
+
+    def carry(self, settings: Iterable[Setting], say: Callable[[str], None]) -> list[Gap]:
+        """Give the target these settings, in their order, and return what it does not show afterwards."""
+        left: list[Gap] = []
+        for setting in settings:
+            if not (gaps := self.gaps([setting])):
+                continue
+            refusals = {}
+            for gap in (each for each in gaps if not each.obstacle):
+                try:
+                    await_table(self._target.endpoint, self._new)
+                    gap.close()
+                except Refused as refusal:  # no failure if an attempt without an answer has arrived
+                    refusals[gap.what] = str(refusal)
+            unclosed = self._settled(setting, refusals)
+            for gap in gaps:
+                if all(each.what != gap.what for each in unclosed):
+                    say(f"has got {gap.what}")
+            left += unclosed
+        return left
+
+    def refuse(self, gaps: Sequence[Gap]) -> None:
+        """Raise `CommandFailed` if there are gaps, with all of them and their flags."""
+        if gaps:
+            raise CommandFailed(
+                f"{self._new} at {self._target.endpoint.url} would lack what {self._old} has:"
+                f" {'; '.join(map(str, gaps))}. If it can do without, give {flags_for(gaps)}"
+            )
+
+    def _settled(self, setting: Setting, refusals: dict[str, str]) -> list[Gap]:
+        """Return the gaps of a setting that stay, each with its obstacle."""
+        target = self._target.endpoint
+        until = target.timing.monotonic_s()
+        until += EMULATOR_SETTLE_S if self._target.is_emulator else SETTLE_S
+        pauses = target.pauses()
+        while True:
+            gaps = [
+                each._replace(obstacle=each.obstacle or refusals.get(each.what, ""))
+                for each in self.gaps([setting])
+            ]
+            if all(each.obstacle for each in gaps) or target.timing.monotonic_s() >= until:
+                unseen = "the target accepts it, and does not show it"
+                return [each._replace(obstacle=each.obstacle or unseen) for each in gaps]
+            pauses.wait(f"{self._new} at {target.url} does not show its new {setting}")
+
+    def _change(self, operation: str, **members: Any) -> Callable[[], object]:
+        return partial(self._target.endpoint.call, operation, {"TableName": self._new, **members})
+
+    def _is_in_use(self, there: Members | None) -> bool:
+        return bool(self._moves_items and there and has_items(self._target.endpoint, self._new))
+
+    def _authentication(self, _table: Members, _there: Members | None) -> Iterable[Gap]:
+        if self._moves_items and self._source.authenticates and not self._target.authenticates:
+            reason = "the target serves any caller: a Quorate needs --auth enforce"
+            yield Gap(Setting.AUTHENTICATION, "the check of signatures and policies", reason)
+
+    def _encryption(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        if self._moves_items and self._source.encrypts and not self._target.encrypts:
+            reason = (
+                "the target does not say that it encrypts: a Quorate needs `quorate encryption on`"
+            )
+            yield Gap(Setting.ENCRYPTION, "encryption at rest", reason)
+        if not (wanted := self._wanted_key(table)):
+            return
+        gap, key_id = Gap(Setting.ENCRYPTION, "its KMS key"), wanted.get("KMSMasterKeyId")
+        # Readers need no permission on the key that the service manages.
+        if _has_key(there) and not (key_id and self._target.key_manager(_key_arn(there)) == "AWS"):
+            return
+        if self._is_in_use(there):
+            yield gap._replace(obstacle="the target has items: give it a key yourself")
+        elif key_id and not self._kms_key and not self._target.key_manager(key_id):
+            yield gap._replace(
+                obstacle=f"the target does not know {key_id}: name one of its keys with --kms-key"
+            )
+        else:
+            yield gap._replace(close=self._change("UpdateTable", SSESpecification=wanted))
+
+    def _wanted_key(self, table: Members) -> Members:
+        """Return the target's `SSESpecification`; empty if it needs none."""
+        if not (self._kms_key or _has_key(table)):
+            return {}
+        key = self._kms_key or _key_arn(table)
+        if not key or (not self._kms_key and self._source.key_manager(key) == "AWS"):
+            return {"Enabled": True}
+        return {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key}
+
+    def _tags(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        wanted = self._source.tags(table)
+        present = self._target.tags(there) if wanted and there else {}
+        if others := [
+            key
+            for key, value in wanted.items()
+            if present.get(key, value) != value and not key.startswith(_OWN_TAGS)
+        ]:
+            yield Gap(
+                Setting.TAGS, "its tags", f"the target has other values for {', '.join(others)}"
+            )
+        elif lacking := {key: value for key, value in wanted.items() if key not in present}:
+            request = {"ResourceArn": (there or {}).get("TableArn"), "Tags": tag_list(lacking)}
+            # dynalite answers with a string.
+            tag = partial(self._target.endpoint.call, "TagResource", request, object)
+            yield Gap(Setting.TAGS, "its tags", close=tag)
+
+    def _policies(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        if wanted := self._source.policy(table.get("TableArn", "")):
+            gap = Gap(Setting.POLICIES, "its resource policy")
+            if there is None:
+                yield gap
+            else:
+                arns = table["TableArn"], there["TableArn"]
+                yield from self._policy(gap, wanted, arns, is_in_use=self._is_in_use(there))
+        if there and all(
+            stream_of(each) and each.get("LatestStreamArn") for each in (table, there)
+        ):
+            arns = table["LatestStreamArn"], there["LatestStreamArn"]
+            if wanted := self._source.policy(arns[0]):
+                gap = Gap(Setting.POLICIES, "its stream's resource policy")
+                yield from self._policy(gap, wanted, arns, is_in_use=False)
+
+    def _policy(
+        self, gap: Gap, wanted: str, arns: tuple[str, str], *, is_in_use: bool
+    ) -> Iterable[Gap]:
+        old_account, new_account = (each.split(":")[4] for each in arns)
+        if old_account != new_account and denies_by_account(wanted, old_account):
+            yield gap._replace(
+                obstacle=f"it denies identities of the account {old_account}, and the target's is {new_account}"
+            )
+            return
+        try:
+            wanted = moved_document(wanted, *arns)
+        except UnmovablePolicy as error:
+            yield gap._replace(obstacle=str(error))
+            return
+        present = self._target.policy(arns[1])
+        if not (present or is_in_use):
+            request = {"ResourceArn": arns[1], "Policy": wanted, "ExpectedRevisionId": "NO_POLICY"}
+            yield gap._replace(
+                close=partial(self._target.endpoint.call, "PutResourcePolicy", request)
+            )
+        elif lacks_denial(wanted, present):
+            yield gap._replace(obstacle="put its Deny statements into the target's policy")
+
+    def _recovery(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        days = self._source.recovery_days(table)
+        if days and (there is None or self._target.recovery_days(there) < days):
+            wish = {"PointInTimeRecoveryEnabled": True, "RecoveryPeriodInDays": days}
+            change = self._change("UpdateContinuousBackups", PointInTimeRecoverySpecification=wish)
+            yield Gap(Setting.RECOVERY, f"point-in-time recovery for {days} days", close=change)
+
+    def _deletion_protection(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        member = "DeletionProtectionEnabled"
+        if table.get(member) and not (there or {}).get(member):
+            change = self._change("UpdateTable", DeletionProtectionEnabled=True)
+            yield Gap(Setting.DELETION_PROTECTION, "deletion protection", close=change)
+
+    def _stream(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        view, present = stream_of(table), stream_of(there or {})
+        if view and present not in (view, "NEW_AND_OLD_IMAGES"):
+            wish = {"StreamEnabled": True, "StreamViewType": view}
+            change = self._change("UpdateTable", StreamSpecification=wish)
+            obstacle = f"the target's has {present}" if present else ""
+            yield Gap(Setting.STREAM, f"the stream of {view}", obstacle, change)
+
+    def _time_to_live(self, _table: Members, there: Members | None) -> Iterable[Gap]:
+        if not (attribute := expiry_attribute(self._source.endpoint, self._old)):
+            return
+        present = expiry_attribute(self._target.endpoint, self._new) if there else ""
+        if present != attribute:
+            wish = {"Enabled": True, "AttributeName": attribute}
+            change = self._change("UpdateTimeToLive", TimeToLiveSpecification=wish)
+            obstacle = f"the target's is by {present}" if present else ""
+            yield Gap(Setting.TIME_TO_LIVE, f"time to live by {attribute}", obstacle, change)
+
+    def _indexes(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        present = index_names(there or table)
+        for name in index_names(table):
+            if name not in present:
+                yield Gap(Setting.INDEXES, f"index {name}", "add it to the target yourself")
+
+    def _replicas(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        if table.get("Replicas") and not (there or {}).get("Replicas"):
+            reason = "add them to the target yourself"
+            yield Gap(Setting.REPLICAS, "replicas in other regions", reason)
+
+    def _kinesis(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        if self._source.has_destinations(table) and not (
+            there and self._target.has_destinations(there)
+        ):
+            yield Gap(Setting.KINESIS, "Kinesis destinations", "add them to the target yourself")
+
+
+def flags_for(gaps: Iterable[Gap]) -> str:
+    """Return the flags that waive these gaps."""
+    return " ".join(dict.fromkeys(f"--leave-out {each.setting}" for each in gaps))
+
+
+def _has_key(table: Members | None) -> bool:
+    encryption = (table or {}).get("SSEDescription") or {}
+    return encryption.get("Status") == "ENABLED" or bool(encryption.get("KMSMasterKeyArn"))
+
+
+def _key_arn(table: Members | None) -> str:
+    return str(((table or {}).get("SSEDescription") or {}).get("KMSMasterKeyArn", ""))

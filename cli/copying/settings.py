@@ -1,0 +1,36 @@
+"""The kinds of things that a table has beside its items, and the flag that waives them. Parsers import this."""
+
+import argparse
+from enum import StrEnum
+
+from runtime.settings.flags import typed_only
+
+
+class Setting(StrEnum):
+    """A kind of setting. The values are the words of `--leave-out`."""
+
+    AUTHENTICATION = "authentication"
+    ENCRYPTION = "encryption"
+    TAGS = "tags"
+    POLICIES = "policies"
+    RECOVERY = "recovery"
+    DELETION_PROTECTION = "deletion-protection"
+    STREAM = "stream"
+    TIME_TO_LIVE = "time-to-live"
+    INDEXES = "indexes"
+    REPLICAS = "replicas"
+    KINESIS = "kinesis"
+
+
+def add_leave_out(parser: argparse.ArgumentParser) -> None:
+    """Add `--leave-out`. Its variable belongs to `quorate apply`, and does not count here."""
+    typed_only(
+        parser.add_argument(
+            "--leave-out",
+            action="append",
+            default=[],
+            choices=[each.value for each in Setting],
+            metavar="SETTING",
+            help=f"accept a target without this setting of the source: {', '.join(Setting)}; can be repeated",
+        )
+    )
