@@ -83,6 +83,24 @@ def index_names(table: Mapping[str, Any]) -> list[str]:
     return [each["IndexName"] for kind in kinds for each in _global_indexes(table, kind)]
 
 
+def left_behind(source: Mapping[str, Any], target: Mapping[str, Any]) -> list[str]:
+    """Describe, for the user, what the source's description has and the target's lacks."""
+
+    def features(table: Mapping[str, Any]) -> list[str]:
+        indexes = (*(table.get("LocalSecondaryIndexes") or ()), *_global_indexes(table))
+        has = {
+            f"the stream of {stream_of(table)}": stream_of(table),
+            "vector indexes": table.get("VectorIndexes"),
+            "replicas in other regions": table.get("Replicas"),
+            "the encryption key": (table.get("SSEDescription") or {}).get("Status") == "ENABLED",
+            "deletion protection": table.get("DeletionProtectionEnabled"),
+        }
+        return [*(f"index {each['IndexName']}" for each in indexes), *(k for k in has if has[k])]
+
+    arrived = features(target)
+    return [each for each in features(source) if each not in arrived]
+
+
 def are_replicas(one: Members, other: Members) -> bool:
     """Return whether two descriptions are of one global table, in two of its regions."""
     arns = [each.get("TableArn", "").split(":") for each in (one, other)]

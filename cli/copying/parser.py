@@ -14,7 +14,7 @@ from cli.client.flags import (
     add_sides,
     add_write_to_follower,
 )
-from cli.copying.settings import add_leave_out
+from cli.copying.settings import add_ignore_late_writes, add_leave_out
 from runtime.settings.flags import selecting, typed_only, whole_number, whole_seconds
 
 _NUMBERS = (
@@ -153,6 +153,7 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
         "--without-older-items",
         "let --since follow into an empty table, which then lacks all older items",
     )
+    add_ignore_late_writes(group)
     group.add_argument(
         "--metrics",
         metavar="[HOST:]PORT",
@@ -180,7 +181,14 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
     if flags.from_export and (flags.no_items or flags.on_demand or flags.kms_key):
         parser.error("--from-export only writes items, into a table that is there")
     numbers = (flag for flag, *_ in _NUMBERS if flag != "--read-units" or flags.from_export)
-    for flag in ("--enable-stream", "--plan", "--since", "--metrics", *numbers):
+    for flag in (
+        "--enable-stream",
+        "--plan",
+        "--since",
+        "--ignore-late-writes",
+        "--metrics",
+        *numbers,
+    ):
         value = getattr(flags, flag[2:].replace("-", "_"))
         if value is not None and value is not False:
             parser.error(f"{flag} needs --follow")

@@ -21,6 +21,7 @@ from cli.client.tables import has_items, name_pairs
 from cli.copying.following.options import options_of
 from cli.copying.following.running import follow, forget
 from cli.copying.increments import Increments
+from cli.copying.switching.stray_writes import StrayWrites
 from cli.copying.tables import TableCopy, Wishes
 
 
@@ -123,4 +124,5 @@ class _Command:
             self.environment,
             flags.metrics or "",
             is_plan_only=flags.dry_run,
+            watch=None if flags.ignore_late_writes else StrayWrites,
         )

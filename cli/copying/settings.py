@@ -1,8 +1,9 @@
-"""The kinds of things that a table has beside its items, and the flag that waives them. Parsers import this."""
+"""The kinds of things that a table has beside its items, and two waivers that `copy` and `switch` share."""
 
 import argparse
 from enum import StrEnum
 
+from cli.base.consent import add_consent
 from runtime.settings.flags import typed_only
 
 
@@ -33,4 +34,13 @@ def add_leave_out(parser: argparse.ArgumentParser) -> None:
             metavar="SETTING",
             help=f"accept a target without this setting of the source: {', '.join(Setting)}; can be repeated",
         )
+    )
+
+
+def add_ignore_late_writes(parser: argparse._ActionsContainer) -> None:
+    """Add `--ignore-late-writes`."""
+    add_consent(
+        parser,
+        "--ignore-late-writes",
+        "follow back after a switch without watching the old side for writes, which the new side never gets",
     )

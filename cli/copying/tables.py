@@ -166,10 +166,10 @@ class TableCopy:
                 f"{self._old}: the copy may take all of its {units:,} read units; --read-units sets a limit",
                 file=err,
             )
-        units = wishes.read_units
-        segments = segments_for(units, wishes.parallel) if units else wishes.parallel
+        limit = wishes.read_units
+        segments = segments_for(limit, wishes.parallel) if limit else wishes.parallel
         request = {"TableName": self._old, "ConsistentRead": True}
-        scan = Scan(self._source, request, Pace(self._source, units=units), segments, segments)
+        scan = Scan(self._source, request, Pace(self._source, units=limit), segments, segments)
 
         def copy_segment(segment: int) -> None:
             for page in scan.pages(segment):

@@ -48,8 +48,13 @@ class Applier:
         lease: Lease,
         options: Options,
         doubts: Doubts,
+        on_write: Callable[[list[msgspec.Raw]], None] = lambda _: None,
     ) -> None:
-        """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes."""
+        """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes.
+
+        `on_write` gets each batch before it is sent, and again after each attempt that may have taken effect.
+        """
+        self._on_write = on_write
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
@@ -62,7 +67,7 @@ class Applier:
             None,
             self._refuse,
             lease.guard,
-            self.unanswered.add,
+            self._note_doubt,
         )
         self._read_pace = Pace(source, units=options.read_units)
         self._pool = ThreadPoolExecutor(options.parallel)
@@ -79,6 +84,7 @@ class Applier:
     def write(self, batch: list[msgspec.Raw]) -> None:
         """Write one batch, in the caller's thread."""
         self._lease.guard()
+        self._on_write(batch)
         try:
             self._writer.write(batch)
             self._lease.guard()
@@ -103,6 +109,10 @@ class Applier:
         """Make the items with these distinct keys as a strong read of the source finds them."""
         starts = range(0, len(keys), GET_KEYS_MAX)
         self._each(self._copy, (keys[at : at + GET_KEYS_MAX] for at in starts))
+
+    def _note_doubt(self, batch: list[msgspec.Raw]) -> None:
+        self.unanswered.add(batch)
+        self._on_write(batch)
 
     def _each(self, work: Callable[[_T], None], parts: Iterable[_T]) -> None:
         for _ in self._pool.map(work, parts):

@@ -10,7 +10,8 @@ The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
 - The state names the target only once that has the source's key, tags and policy.
 
 The thread that calls `run` loads and follows. A second one stores the state and reads the switch's requests, and a
-third checks that tables and stream are still the same. The first failure of any of them stops all.
+third checks that tables and stream are still the same. A `Watch` has a fourth. The first failure of any of them
+stops all.
 """
 
 import math
@@ -18,8 +19,9 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from types import MappingProxyType
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 from msgspec.structs import replace
@@ -61,6 +63,19 @@ LAST_STORE_S: Final = 3.0
 """How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
 
 
+class Watch(Protocol):
+    """Looks for other writers at the target, while a follower holds the lease."""
+
+    def begin(self, row: Row) -> bool:
+        """Return whether it watches the following that resumes from this row."""
+
+    def note(self, batch: list[msgspec.Raw]) -> None:
+        """Note writes of the follower, before they are sent."""
+
+    def run(self, stop: threading.Event) -> None:
+        """Watch until `stop` is set. Raises `CommandFailed` to end the follower."""
+
+
 class Follower:
     """The follower of one table. It runs once.
 
@@ -76,6 +91,7 @@ class Follower:
         options: Options,
         say: Callable[[str], None],
         environment: Mapping[str, str] = MappingProxyType({}),
+        watch: Watch | None = None,
     ) -> None:
         """Create it without a call.
 
@@ -86,6 +102,7 @@ class Follower:
             options: What the user has asked for.
             say: Gets a sentence for the user about each notable event, from any thread.
             environment: The variables that open the store of `options.export`.
+            watch: Runs beside it, and has ended before the lease is free.
         """
         self.retries = 0
         self._stop, self._timing = source.stop, source.timing
@@ -95,6 +112,7 @@ class Follower:
         self._options, self._intervals = options, options.intervals
         self._say = say
         self._environment = environment
+        self._watch = watch
         self._inspector = Inspector(self._source, self._target, names, options, environment)
         self._is_inspected = self._has_said_may_differ = False
         self._lease = Lease(self._name, self._timing, self._intervals, self._stop)
@@ -129,9 +147,11 @@ class Follower:
         except BaseException:
             self._stop.set()
             raise
+        works: list[Callable[[], None]] = [self._renew, self._check]
+        if self._watch is not None:
+            works.append(partial(self._watch.run, self._is_finished))
         helpers = [
-            threading.Thread(target=self._guarded, args=(work,), daemon=True)
-            for work in (self._renew, self._check)
+            threading.Thread(target=self._guarded, args=(work,), daemon=True) for work in works
         ]
         for each in helpers:
             each.start()
@@ -171,6 +191,8 @@ class Follower:
             self._say(f"waits up to {row.lease_s:g} s to see whether the last follower still runs")
         row = await_free(states, self._name, self._timing, self._stop, self._intervals.look_s)
         if row is not None and self._inspector.is_resumed(row):
+            if self._watch is not None and not self._watch.begin(row):
+                self._watch = None
             doubts = inherited(row, self._timing.now_s(), self._options.overlap_s)
             state = replace(row.state, failure="", doubts=doubts)
             if state.is_skipping:  # its keys were not written, and would make each store dearer
@@ -179,6 +201,7 @@ class Follower:
             self._row = row
             self._last_keys += state.last_keys
         else:
+            self._watch = None
             states.create()
             state = self._inspector.begin(self._say)
             self._lease.take(states, row, state, is_resumed=False)
@@ -221,6 +244,7 @@ class Follower:
             self._lease,
             self._options,
             self._current.doubts or Doubts(),
+            self._watch.note if self._watch else lambda _: None,
         )
         with closing(applier):
             try:

@@ -318,8 +318,8 @@ class Inspector:
                 has_filter = filter_of(self._source, arn)
             except Refused as refusal:
                 warning = (
-                    f"cannot tell whether the exports have a filter ({refusal.code}), so the switch will compare"
-                    " all items. If none has, give --unfiltered"
+                    f"cannot tell whether the exports have a filter ({refusal.code}), so only a comparison of"
+                    " all items can show that the copy is whole. If none has, give --unfiltered"
                 )
                 continue
             if has_filter:

@@ -17,7 +17,7 @@ from cli.client.endpoints import Endpoint
 from cli.client.follower_state import Phase, StateTable
 from cli.copying.following.display import Display
 from cli.copying.following.failures import LeaseHeld
-from cli.copying.following.follower import Follower
+from cli.copying.following.follower import Follower, Watch
 from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
 
@@ -36,16 +36,25 @@ def follow(
     metrics: str = "",
     *,
     is_plan_only: bool = False,
+    watch: Callable[[Endpoint, Endpoint, tuple[str, str], Options], Watch] | None = None,
 ) -> int:
     """Follow tables, given by their names at both sides, and return the exit code.
 
     It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_INTERRUPTED`
-    after a signal or the source's `stop`. `fail` gets the reasons.
+    after a signal or the source's `stop`. `fail` gets the reasons. `watch` makes each follower's.
     """
     is_terminal = out.isatty() and environment.get("TERM") != "dumb"
     display = Display(progress := ProgressLine(out, source.timing.monotonic_s, is_terminal))
     followers = {
-        new: Follower(source, target, (old, new), options, partial(display.say, new), environment)
+        new: Follower(
+            source,
+            target,
+            (old, new),
+            options,
+            partial(display.say, new),
+            environment,
+            watch(source, target, (old, new), options) if watch else None,
+        )
         for old, new in names
     }
     try:

@@ -12,7 +12,7 @@ a crashed follower has sent beyond them is stored nowhere, and the successor mus
 - If it was loading, it may have sent any item. That does harm only to an item that changes, so the successor notes
   the key of every change for as long as such a write can arrive.
 
-Keys that are lost for lack of room leave a mark in the state, which makes the switch compare all items.
+Keys that are lost for lack of room leave a mark in the state, for which the follower asks for a comparison.
 """
 
 import threading

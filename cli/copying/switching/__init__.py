@@ -2,16 +2,17 @@
 
 The source is called the old side here, and the target the new side. The way back is a switch like any other.
 
-    procedure.py    the steps, their order, and what a failure in each leaves behind; read it first
-    rehearsal.py    what is tried and compared while the writers still run
-    pause.py        what is waited for and checked while the writers are stopped
-    journal.py      what the switch notes about its steps, and where a second run goes on (pure)
-    quiet.py        decides whether the writers have stopped (pure)
-    pairs.py        one table on both sides, with the followers of both directions
-    settings.py     checks permissions, and switches on the new stream
-    late_writes.py  looks for writes that reach the old side after the switch
-    clients.py      prompts, and the commands that stop and move the application
-    options.py      what the user can ask
-    parser.py       the flags
-    running.py      from flags to exit code
+    procedure.py     the steps, their order, and what a failure in each leaves behind; read it first
+    rehearsal.py     what is tried and compared while the writers still run
+    pause.py         what is waited for and checked while the writers are stopped
+    journal.py       what the switch notes about its steps, and where a second run goes on (pure)
+    quiet.py         decides whether the writers have stopped (pure)
+    pairs.py         one table on both sides, with the followers of both directions
+    settings.py      checks permissions, and switches on the new stream
+    late_writes.py   looks for writes that reach the old side after the switch
+    stray_writes.py  goes on with that while the old side is followed back
+    clients.py       prompts, and the commands that stop and move the application
+    options.py       what the user can ask
+    parser.py        the flags
+    running.py       from flags to exit code
 """

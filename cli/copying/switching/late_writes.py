@@ -1,7 +1,7 @@
 """Looks for writes that reach the old side after its follower has ended. They are not at the new side.
 
-The watch reads the old stream from the follower's last positions. It ends before following back begins, whose
-writes could not be told from a forgotten writer's.
+The watch reads the old stream from the follower's last positions. It ends before following back begins, so every
+write is a stranger's. `stray_writes.py` goes on from there.
 """
 
 import json

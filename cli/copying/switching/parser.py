@@ -7,7 +7,7 @@ from typing import Any
 
 from cli.base.consent import add_consent
 from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
-from cli.copying.settings import add_leave_out
+from cli.copying.settings import add_ignore_late_writes, add_leave_out
 from runtime.settings.flags import seconds, seconds_or_none, selecting, typed_only, whole_number
 
 
@@ -40,7 +40,7 @@ def add_switch(commands: Any) -> None:
     for flag, kind, default, text in (
         ("--timeout", seconds, 30, "give up when stopped writers have waited this long"),
         ("--quiet-for", seconds_or_none, 1, "how long no write may arrive before the last check"),
-        ("--watch", seconds_or_none, 10, "how long the source is watched for writes afterwards"),
+        ("--watch", seconds_or_none, 10, "how long the source is watched before following back"),
     ):
         parser.add_argument(
             flag, type=kind, default=default, metavar="SECONDS", help=f"{text} (default: {default})"
@@ -62,6 +62,7 @@ def add_switch(commands: Any) -> None:
         "--ignore-unanswered",
         "do not wait out the follower's writes that had no answer; one that arrives late can undo a client's write",
     )
+    add_ignore_late_writes(parser)
     add_leave_out(parser)
     add_dry_run(parser, "only check both sides, and compare as --compare-first says")
     typed_only(

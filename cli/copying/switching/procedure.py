@@ -37,7 +37,7 @@ from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.settings import Setting
-from cli.copying.switching import journal, late_writes, rehearsal, settings
+from cli.copying.switching import journal, late_writes, rehearsal, settings, stray_writes
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
 from cli.copying.switching.options import Options
@@ -369,6 +369,8 @@ class Switch:
             self._say(line)
         for pair, lacking in gaps:
             pair.protections.refuse(lacking)
+            if self.has_way_back:
+                stray_writes.hand_over(self._old, pair)
         return findings
 
     def _write_notes(self, step: Step) -> None:

@@ -21,6 +21,7 @@ from cli.copying.following.running import follow
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch, Written
+from cli.copying.switching.stray_writes import StrayWrites
 
 EXIT_NOT_SWITCHED: Final = 1
 EXIT_UNFINISHED: Final = 3
@@ -109,7 +110,17 @@ def _run(
             say(f"{old.url} falls behind until you run: {_follow_command(flags, back)}")
             return 0, Written.NEW
         say(f"Following back into {old.url}. The same command resumes that after a stop.")
-        code = follow(new, old, back, options.follower, out, complain, environment, flags.metrics)
+        code = follow(
+            new,
+            old,
+            back,
+            options.follower,
+            out,
+            complain,
+            environment,
+            flags.metrics,
+            watch=None if flags.ignore_late_writes else StrayWrites,
+        )
         return EXIT_UNFINISHED if code == 1 else code, Written.NEW
 
 
@@ -190,6 +201,7 @@ def _follow_command(flags: argparse.Namespace, back: Sequence[tuple[str, str]]) 
         for what in ("region", "profile"):
             if value := getattr(flags, f"{other}_{what}"):
                 words += [f"--{side}-{what}", value]
+    words += ["--ignore-late-writes"] * flags.ignore_late_writes
     words += (source if source == target else f"{source}={target}" for source, target in back)
     return shlex.join(words)
 

@@ -1,4 +1,4 @@
-"""What `copy`, `copy --follow` and `switch` do about a table's protections, between servers that enforce policies."""
+"""What `copy`, `copy --follow` and `switch` do about a table's protections, where policies are enforced."""
 
 import json
 from contextlib import ExitStack
@@ -227,15 +227,16 @@ def test_an_empty_table_that_is_there_gets_the_key(sides):
     assert (sides.items(), sides.can_eve_read()) == ([ITEM], False)
 
 
-def test_a_server_that_checks_nobody_and_encrypts_nothing_needs_both_flags(sides):
+def test_a_server_that_checks_nobody_gets_items_only_with_its_flag(sides):
     sides.create()
-    flags = "--leave-out authentication --leave-out encryption"
-    assert sides.run("copy", to=sides.bare) == 1
-    assert sides.err.endswith(f"give {flags}\n")
-    assert sides.run("copy", *flags.split()[:2], to=sides.bare) == 1
+    assert sides.run("copy", "--leave-out=encryption", to=sides.bare) == 1
+    assert sides.err.endswith("give --leave-out authentication\n")
     assert sides.bare.client().list_tables()["TableNames"] == []
     assert sides.run("copy", "--no-items", "orders=shape", to=sides.bare) == 0
-    assert sides.run("copy", *flags.split(), to=sides.bare) == 0
+    assert (
+        sides.run("copy", "--leave-out=encryption", "--leave-out=authentication", to=sides.bare)
+        == 0
+    )
 
 
 def test_recovery_that_the_target_refuses_changes_the_exit_code_and_stops_a_switch(sides):

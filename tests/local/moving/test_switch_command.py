@@ -68,8 +68,24 @@ def test_a_switch_that_goes_wrong_in_each_way_and_is_run_again(tmp_path):
         back.process.send_signal(signal.SIGINT)
         assert back.exit_code() == 130
 
-        (run := switch()).await_text("SWITCHED already")
+        (run := switch("--empty-pages=2")).await_text("SWITCHED already")
         run.await_text("ready for the switch")
+        old.client().put_item(TableName="orders", Item={"pk": {"S": "forgotten"}})
+        assert run.exit_code() == 3
+        run.await_text('Their keys include {"pk":{"S":"forgotten"}}')
+
+        words = (
+            "copy",
+            "--follow",
+            "--empty-pages=2",
+            "--from",
+            new.endpoint,
+            "--to",
+            old.endpoint,
+            "copied=orders",
+        )
+        assert start(*words).exit_code() == 1
+        start(*words, "--ignore-late-writes").await_text("ready for the switch")
 
 
 @pytest.mark.parametrize(

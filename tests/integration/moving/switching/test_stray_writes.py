@@ -1,0 +1,174 @@
+"""Writes to the old side while it is followed back: a stranger's end the follower, and its own never do."""
+
+import json
+import threading
+from dataclasses import replace
+
+import pytest
+
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import StateTable
+from cli.copying.comparing.comparison import Comparison, Options
+from cli.copying.following.follower import Follower
+from cli.copying.switching import stray_writes
+from cli.copying.switching.stray_writes import StrayWrites
+from tests.cluster.harness import wait_until
+from tests.integration.moving.switching.stage import FOLLOWER, PATIENCE_S, QUIRKS, SPEED, Stage
+from tests.support.awkward_source import FRIENDLY
+
+NAMES = "orders", "orders"
+STRAY = {"pk": {"S": "stray"}}
+LATE_S = 100
+"""After so long, no record can be an earlier follower's."""
+WAY_BACK = replace(
+    FOLLOWER, intervals=replace(FOLLOWER.intervals, lease_s=PATIENCE_S * SPEED, ready_lag_s=5)
+)
+
+
+class WayBack:
+    """A follower from the new side to the old, with the watch."""
+
+    def __init__(self, stage):
+        self.failure, self._stage, self._stop = "", stage, threading.Event()
+        sides = stage.new.endpoint(self._stop), stage.old.endpoint(self._stop)
+        watch = StrayWrites(*sides, NAMES, WAY_BACK)
+        self._follower = Follower(*sides, NAMES, WAY_BACK, lambda _: None, watch=watch)
+        self._thread = threading.Thread(target=self._run)
+
+    def __enter__(self):
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self._stop.set()
+        self._thread.join()
+
+    def _run(self):
+        try:
+            self._follower.run()
+        except CommandFailed as error:
+            self.failure = str(error)
+
+    def await_failure(self):
+        return wait_until(lambda: self.failure, PATIENCE_S, "the follower fails", 0.005)
+
+    def await_watched(self):
+        """Wait until the stored positions have passed every record that the old stream has now."""
+        states, now = StateTable(self._stage.old.endpoint()), self._stage.clock.now_s()
+
+        def has_passed():
+            assert not self.failure, self.failure
+            shards = json.loads(states.read_text("orders:watch"))["shards"].values()
+            return all(
+                each.get("is_done") or each.get("current_at", 0) > now + 2 for each in shards
+            )
+
+        wait_until(has_passed, PATIENCE_S, "the old stream is watched up to now", 0.005)
+
+    def follow_writes(self):
+        for _ in range(3):
+            self._stage.application.write()
+            self._stage.await_all(self._stage.old)
+        self.await_watched()
+
+
+@pytest.mark.parametrize("view", ["NEW_IMAGE", "KEYS_ONLY"])
+def test_own_writes_pass_through_faults_and_restarts_and_a_strangers_fails_each_run(view):
+    with Stage(view=view, quirks=QUIRKS) as stage:
+        assert stage.switch().code == 0
+        for _ in range(2):
+            with WayBack(stage) as back:
+                back.follow_writes()
+                stage.old.tables["orders"].stream.split()
+                stage.application.write()  # the watch has not seen these when it stops
+                stage.await_all(stage.old)
+            assert not back.failure
+        with WayBack(stage) as back:
+            back.follow_writes()
+            stage.old.tables["orders"].put(STRAY)
+            assert back.await_failure().endswith('Their keys include {"pk":{"S":"stray"}}')
+        with WayBack(stage) as back:
+            assert back.await_failure().endswith('Their keys include {"pk":{"S":"stray"}}')
+        stage.application.items["orders"]["stray"] = STRAY
+        stage.new.tables["orders"].put(STRAY)
+        with WayBack(stage) as back:
+            back.follow_writes()
+
+
+@pytest.mark.parametrize("write", ["put", "delete"])
+def test_a_write_while_nobody_followed_is_named_although_it_is_overwritten(write):
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.old.tables["orders"].put(STRAY | {"by": {"S": "the application"}})
+        assert stage.switch().code == 0
+        stage.clock.advance(LATE_S)
+        getattr(stage.old.tables["orders"], write)(STRAY)
+        stage.new.tables["orders"].put(STRAY | {"by": {"S": "a client"}})
+        with WayBack(stage) as back:
+            assert '{"pk":{"S":"stray"}}' in back.await_failure()
+
+
+def test_expiry_and_a_repair_are_no_stray_writes():
+    with Stage(quirks=FRIENDLY) as stage:
+        old, new = stage.old.tables["orders"], stage.new.tables["orders"]
+        assert stage.switch().code == 0
+        with WayBack(stage) as back:
+            new.put(STRAY | {"until": {"N": str(int(stage.clock.now_s()) - 60)}})
+            wait_until(old.expire, PATIENCE_S, "the item expires at the old side", 0.005)
+            new.expire()
+            back.follow_writes()
+        stage.clock.advance(LATE_S)
+        new.put(STRAY)
+        stage.application.items["orders"]["stray"] = STRAY
+        sides = stage.new.endpoint(), stage.old.endpoint()
+        assert Comparison(*sides, NAMES, Options(lag_s=0, repairs=True)).of_tables().repaired == 1
+        with WayBack(stage) as back:
+            back.follow_writes()
+
+
+def test_writes_that_the_watch_has_no_room_for_are_compared(monkeypatch):
+    monkeypatch.setattr(stray_writes, "OWN_WRITES_MAX", 0)
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        stage.clock.advance(LATE_S)
+        with WayBack(stage) as back:
+            back.follow_writes()
+            stage.old.tables["orders"].put(STRAY)
+            assert '{"pk":{"S":"stray"}}' in back.await_failure()
+
+
+@pytest.mark.parametrize("cause", ["dynamodb:GetRecords", "switched off", "version 2"])
+def test_a_stream_that_cannot_be_watched_ends_the_follower(cause):
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        if cause == "switched off":
+            stage.old.tables["orders"].disable_stream()
+        elif cause == "version 2":
+            StateTable(stage.old.endpoint()).write_text("orders:watch", '{"version": 2}')
+        else:
+            stage.old.refuse("GetRecords")
+        with WayBack(stage) as back:
+            assert cause in back.await_failure()
+        assert back.failure.endswith("give --ignore-late-writes")
+
+
+def test_stored_positions_are_read_and_those_of_another_following_do_not_count():
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        row, old = stage.row(stage.old), stage.old.endpoint()
+        for way_back, counts in ((row.state.replay_from, True), (1.5, False)):
+            text = (
+                f'{{"way_back":{way_back!r},"stream_arn":"arn","shards":{{"a":{{"after":"7"}}}},'
+                '"replay_from":1.0,"reported_until":2.0,"version":1}'
+            )
+            StateTable(old).write_text("orders:watch", text)
+            assert StrayWrites(stage.new.endpoint(), old, NAMES, WAY_BACK).begin(row) is counts
+
+
+def test_the_clients_writes_after_a_switch_back_are_none():
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        stage.clock.advance(LATE_S)
+        with WayBack(stage) as back:
+            back.follow_writes()
+            assert (run := stage.switch(is_back=True)).code == 0, run.text
+        assert not back.failure
