@@ -37,13 +37,14 @@ from runtime.process.logging_setup import log_to_person, print_whole
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process
+from runtime.process.privacy import keep_from_git
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.settings.access import ROOT_KEY_OUTPUT
 from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.flags import parse_regions
 from runtime.settings.general import change_limits_of
-from runtime.settings.protections import check_functions
+from runtime.settings.protections import check_arguments, check_functions
 from runtime.settings.setting import ADMIN, options_from
 from runtime.settings.stretch import StretchOptions
 from runtime.settings.tls import requires_mutual_tls
@@ -57,6 +58,7 @@ GC_THRESHOLDS = (50_000, 20, 10)
 def main(argv: Sequence[str]) -> int:
     """Run an admin until SIGTERM or SIGINT; returns the exit code."""
     flags = parser_of(ADMIN, "Run one control plane process.").parse_args(argv)
+    check_arguments(argv)
     system.allow_open_files()
     listens = () if requires_mutual_tls(flags) else (flags.grpc_listen, flags.metrics_listen)
     if check_access(flags, [flags.grpc_listen]):
@@ -131,6 +133,7 @@ def _deliver(output: Path | None, key: KeyPair) -> None:
         print_whole(announcement(key), sys.stdout)
     else:
         write_private(output, key.as_file(), replace=True)
+        keep_from_git(output)
 
 
 def _check_output(output: Path | None) -> None:

@@ -44,7 +44,7 @@ from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.flags import FlagParser
 from runtime.settings.general import THROUGHPUT_ENFORCED, change_limits_of
 from runtime.settings.listeners import client_listens, dax_options_of
-from runtime.settings.protections import check_clients_tls, check_regions_tls
+from runtime.settings.protections import check_arguments, check_clients_tls, check_regions_tls
 from runtime.settings.setting import ROUTER, options_from
 from runtime.settings.stretch import StretchOptions
 
@@ -66,6 +66,7 @@ ID_ALPHABET = string.digits + string.ascii_uppercase
 def main(argv: Sequence[str]) -> int:
     """Run a router until SIGTERM or SIGINT; returns the exit code."""
     flags = _parser().parse_args(argv)
+    check_arguments(argv)
     if flags.region_tls is not None and flags.region_listen is None:
         _parser().error("--region-tls needs --region-listen: clients do not have certificates")
     set_scheduling(flags.scheduling)

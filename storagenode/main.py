@@ -44,6 +44,7 @@ from runtime.process.tracing_setup import with_tracing
 from runtime.settings.addresses import check_loopback
 from runtime.settings.encryption import ON
 from runtime.settings.general import THROUGHPUT_ENFORCED
+from runtime.settings.protections import check_arguments
 from runtime.settings.setting import STORAGE, options_from
 from runtime.settings.tls import requires_mutual_tls
 from storagenode.assembly.cycle_collector import CycleCollector
@@ -107,6 +108,7 @@ def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> 
     `locked` is the data directory, if the caller has it already, and since when by `system.boot_clock`.
     """
     flags = parse_flags(argv)
+    check_arguments(argv)
     configure_logging(flags.name, flags.log_format)
     keep_recent_lines()
     set_scheduling(flags.scheduling)

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from cli.certificates.issuing import KeyPair, host_name, issue, new_authority
 from runtime import system
+from runtime.process.privacy import private_folder
 from runtime.process.tls.roles import (
     AUTHORITIES_FILE,
     CERTIFICATE_FILE,
@@ -69,8 +70,9 @@ class CertificateDirectory:
 
     def renew(self, days: int) -> list[str]:
         """Issue all certificates again, with new keys, by the newest authority; returns their folders."""
-        self._publish_authorities()
         found = self.certificates()
+        self._check_own(found)
+        self._publish_authorities()
         for name, certificate in found.items():
             self._issue(name, alternative_names(certificate), days)
         return list(found)
@@ -98,17 +100,29 @@ class CertificateDirectory:
         found = self.certificates()
         is_used = bool(found) or (self._path / AUTHORITIES_FILE).exists()
         if not is_used and not self._authority_file.exists():
-            self._authority_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            private_folder(self._path, ("authority", AUTHORITIES_FILE, *wanted))
+            self._authority_file.parent.mkdir(mode=0o700, exist_ok=True)
             self._store_authority(new_authority(self._now))
         written = []
         for name, names in wanted.items():
             present = alternative_names(found[name]) if name in found else []
             if not set(names) <= set(present):
+                self._check_own({name: found[name]} if name in found else {})
                 self._issue(name, [*present, *names], days)
                 written.append(name)
         if self._authority_file.exists():
             self._publish_authorities()
         return written
+
+    def _check_own(self, certificates: Mapping[str, x509.Certificate]) -> None:
+        """Refuse to replace what another CA has issued, such as a public one. Its key may exist only here."""
+        issuers = {each.subject for each in self._authority()[1]}
+        for name, certificate in certificates.items():
+            if certificate.issuer not in issuers:
+                raise ValueError(
+                    f"another CA has issued {self._path / name}, whose key would be overwritten: move that "
+                    f"folder out of {self._path}"
+                )
 
     def _authority(self) -> tuple[KeyPair, list[x509.Certificate]]:
         file = self._authority_file

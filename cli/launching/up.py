@@ -23,7 +23,7 @@ from runtime.settings.addresses import check_loopback, format_address, must_enfo
 from runtime.settings.backups import BACKUP_STORE, BUCKETS, default_places
 from runtime.settings.flags import whole_number
 from runtime.settings.general import INSECURE, LOG_FORMAT, NO_FSYNC, REGION_LISTEN
-from runtime.settings.listeners import dax_ports_of_region, parse_ports
+from runtime.settings.listeners import dax_ports_of_region, load_vpc_endpoints, parse_ports
 from runtime.settings.protections import check_clients_tls, check_functions, check_spelling
 from runtime.settings.tls import TLS_PROXY
 
@@ -186,12 +186,13 @@ def _up(flags: argparse.Namespace) -> int:
         configure_logging("supervisor", "json" if flags.log_format == "json" else "text")
     host = flags.host.strip("[]")
     listen = format_address(host, flags.http_port)
-    if must_enforce([listen], flags.auth, flags.insecure):
+    listens = [listen, *(each.listen for each in load_vpc_endpoints(flags.vpc_endpoints or ""))]
+    if must_enforce(listens, flags.auth, flags.insecure):
         flags.auth = "enforce"  # for the admin too, which stays on loopback
     else:
         check_loopback(listen, flags.insecure)
     check_spelling(os.environ)
-    check_clients_tls(flags, [listen])
+    check_clients_tls(flags, listens)
     if flags.auth == "enforce":
         check_functions(flags)
     checks_callers = flags.auth in ("report", "enforce")

@@ -5,6 +5,7 @@ A storage node imports this module before it locks its directory, so it is light
 
 import contextlib
 import os
+import re
 import stat
 import sys
 import threading
@@ -84,6 +85,13 @@ def private_folder(path: Path, ours: Sequence[str]) -> None:
     if not (is_whole and _close(path)):
         for name in own:
             _close(path / name)
+
+
+def keep_from_git(file: Path) -> None:
+    """Have git ignore a file of secrets, if it lies in a working tree. Raises `OSError`."""
+    folder = file.parent.resolve()
+    if any((each / ".git").exists() for each in (folder, *folder.parents)):
+        _ignore(folder / IGNORE_FILE, ["/" + re.sub(r"[][*?\\ ]", r"\\\g<0>", file.name)])
 
 
 def _is_common(path: Path) -> bool:

@@ -50,7 +50,7 @@ MASTER_KEY = Setting(
     kind=str,
     default=None,
     unit="SECRET",
-    help="the master keys themselves, instead of a file; use the variable, since other users can see flags",
+    help="the master keys themselves, instead of a file; server processes take only the variable",
 )
 ROOT_KEY_FILE = Setting(
     flag="--root-key-file",
@@ -75,7 +75,7 @@ ROOT_SECRET_ACCESS_KEY = Setting(
     kind=str,
     default=None,
     unit="SECRET",
-    help="the secret of --root-access-key-id; use the variable, since other users can see flags",
+    help="the secret of --root-access-key-id; server processes take only the variable",
 )
 ROOT_KEY_OUTPUT = Setting(
     flag="--root-key-output",

@@ -57,6 +57,16 @@ def _is_slip(typed: str, meant: str) -> bool:
     return is_near or sorted(typed) == sorted(meant)
 
 
+def check_arguments(arguments: Iterable[str]) -> None:
+    """Refuse a secret on the command line of a process, where every user of the machine can read it."""
+    flags = {word.partition("=")[0] for word in arguments}
+    for secret in (access.MASTER_KEY, access.ROOT_SECRET_ACCESS_KEY):
+        if secret.flag in flags:
+            raise SystemExit(
+                f"quorate: every user of the machine could read {secret.flag}: set {secret.variable} instead"
+            )
+
+
 def check_clients_tls(flags: argparse.Namespace, listens: Iterable[str]) -> None:
     """Refuse to serve clients beyond loopback in plain text, in which items and new secret keys would travel."""
     exposed = [at for at in listens if not is_loopback(parse_listen(at)[0])]

@@ -147,7 +147,9 @@ def after_running(
         output = subprocess.DEVNULL if quiet else None
         if status := subprocess.call(command, cwd=folder, stdout=output, env=environment):
             raise Refused(f"{command[0]} ended with status {status}; nothing was changed")
-        left = sorted(filter(Path.is_file, folder.rglob("*")))
+        left = sorted(
+            each for each in folder.rglob("*") if each.is_file() and each.name != ".gitignore"
+        )
         return {str(file.relative_to(folder)): file.read_text() for file in left}
 
 

@@ -83,11 +83,16 @@ def test_a_storage_node_founds_no_plain_cluster_unasked_and_opens_an_existing_on
         (["router", "--auth=enforce"], "--cluster-tls certs"),
         (["router", *ENFORCING, "--region-listen=127.0.0.1:0"], "--region-tls DIR"),
         (["router", *ENFORCING, "--stretch-catalog=127.0.0.1:1"], "--stretch-tls DIR"),
+        (["admin", "--root-secret-access-key=hush"], "set QUORATE_ROOT_SECRET_ACCESS_KEY"),
+        (["router", "--master-key", "hush"], "set QUORATE_MASTER_KEY"),
         (["admin", "--auth=enforce", "--insecure", "--function-code=on"], "--function-runner"),
     ],
 )
-def test_a_process_that_is_started_by_hand_names_what_it_lacks(tmp_path, arguments, step):
+def test_a_process_that_is_started_by_hand_names_what_it_lacks(
+    tmp_path, monkeypatch, arguments, step
+):
+    monkeypatch.setenv("QUORATE_MASTER_KEY", "k" * 44)
     log = tmp_path / "log"
-    with started(log, *arguments, "--catalog=127.0.0.1:1", f"--master-key={'k' * 44}") as process:
+    with started(log, *arguments, "--catalog=127.0.0.1:1") as process:
         assert process.wait(60) == 1
     assert step in log.read_text()

@@ -8,7 +8,7 @@ import os
 import pytest
 
 from runtime.process.logging_setup import configure_logging
-from runtime.process.privacy import private_folder, private_traceback
+from runtime.process.privacy import keep_from_git, private_folder, private_traceback
 
 OURS = ("master.key*", "storage-*")
 ADDRESS = "ada@example.com"
@@ -114,3 +114,13 @@ def test_logs_quote_neither_exceptions_nor_what_libraries_debug(monkeypatch, for
     assert ADDRESS not in text
     for part in ("Exception in callback look_up", "KeyError", "a line of ours"):
         assert part in text
+
+
+def test_a_file_of_secrets_is_ignored_only_in_a_working_tree(tmp_path):
+    (folder := tmp_path / "project/keys").mkdir(parents=True)
+    keep_from_git(folder / "master.key")
+    assert not list(folder.iterdir())
+    (tmp_path / "project/.git").mkdir()
+    for name in ("master.key", "master.key", "root [1].key"):
+        keep_from_git(folder / name)
+    assert (folder / ".gitignore").read_text() == "/master.key\n/root\\ \\[1\\].key\n"

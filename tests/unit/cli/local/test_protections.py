@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -150,3 +151,23 @@ def test_certificates_that_are_not_valid_for_long_are_replaced(tmp_path, made_da
     before = (folder / "ca.crt").read_bytes()
     ClusterTls(cluster_certificates(tmp_path), "router", "require")
     assert ((folder / "ca.crt").read_bytes() == before) == is_kept
+
+
+def test_an_endpoint_beyond_loopback_counts_as_the_host_does(up, tmp_path):
+    endpoint = {"VpcEndpointId": "vpce-0a1b2c3d", "VpcId": "vpc-0123abcd", "Listen": "0.0.0.0:8100"}
+    write(tmp_path / "endpoints", json.dumps([endpoint]))
+    assert "0.0.0.0:8100 without TLS" in up("--vpc-endpoints endpoints")
+    assert "--function-runner" in up("--vpc-endpoints endpoints --tls-proxy --function-code on")
+
+
+def test_certificates_stay_out_of_git_and_those_of_another_ca_are_not_replaced(tmp_path):
+    ours, public = (CertificateDirectory(tmp_path / name, datetime.now(UTC)) for name in "ab")
+    for each in (ours, public):
+        each.create_cluster((), 30)
+    assert (tmp_path / "a/.gitignore").read_text() == "*\n"
+    shutil.copytree(tmp_path / "b/endpoint", tmp_path / "a/endpoint", dirs_exist_ok=True)
+    before = {file: file.read_bytes() for file in tmp_path.glob("a/*/tls.*")}
+    for step in (lambda: ours.renew(30), lambda: ours.create_cluster(["db.example"], 30)):
+        with pytest.raises(ValueError, match="another CA has issued"):
+            step()
+    assert {file: file.read_bytes() for file in before} == before
