@@ -125,8 +125,15 @@ class Exports:
                 f"{store.place} has only incremental exports of {table}, which hold changes and not the table:"
                 " name a folder or prefix that also has the full export before them"
             )
-        chosen = choose(ours, Identity(store.place, table, *tables.pop(), 0))
+        # A copy can use no filtered export, but a query may mean one.
+        whole = {name: msgspec.structs.replace(it, has_filter=False) for name, it in ours.items()}
+        chosen = choose(whole, Identity(store.place, table, *tables.pop(), 0))
         full, *later = chosen.export_ids
+        if not store.only and (filtered := [it for it in chosen.export_ids if ours[it].has_filter]):
+            raise AnalysisFailed(
+                f"the export {filtered[0]} has a filter or projection, so it is not all of {table}:"
+                " name the folder of the one export to read"
+            )
         origin = f"export {full}" + (f" and {len(later)} incremental" if later else "")
         items = partial(_items, store, {name: ours[name] for name in chosen.export_ids})
         return Snapshot(table, round(chosen.moment * 1000), origin, {}, items)

@@ -32,7 +32,7 @@ def add_apply(commands: Any) -> None:
         nargs="+",
         help="files or folders with CloudFormation or SAM templates, cdk.out, or serverless.yml",
     )
-    parser.add_argument("--yes", action="store_true", help="carry out the plan, after showing it")
+    add_consent(parser, "--yes", "carry out the plan, after showing it")
     add_dry_run(parser, "only show the plan, even with --yes")
     add_endpoint(parser, alone=True, has_to=True)
     add_parameter_flag(parser, "--parameter")

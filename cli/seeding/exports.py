@@ -46,6 +46,9 @@ def read_exports(exports: dict[Path, Summary], files: Files) -> Contents:
     for table in dict.fromkeys(each.table_name for each in exports.values()):
         ours = {folder: each for folder, each in exports.items() if each.table_name == table}
         chosen = _choose(ours, table)
+        if len(ours) > 1 and (filtered := [it for it in chosen if ours[it].has_filter]):
+            problem = "it has a filter or projection, and would stand for the whole table"
+            raise SeedError(filtered[0], f"{problem}: name the folder of each export to load")
         contents.warnings += [
             Note(f"{folder}: skipped: {chosen[0]} is a later export of {table!r}")
             for folder in ours

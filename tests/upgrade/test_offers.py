@@ -8,7 +8,7 @@ from tests.upgrade.offers import OFFERED, declared, served, served_locally
 
 KINDS = ("flag", "variable", "grpc", "python", "route", "operation", "metric")
 WITHDRAWN_VARIABLES = {
-    "apply": "ADOPT DELETE LEAVE_OUT PRUNE REPLACE",
+    "apply": "ADOPT DELETE LEAVE_OUT PRUNE REPLACE YES",
     "auth reset-root-key": "MASTER_KEY_LOST",
     "backups": "DELETE",
     "bench": "YES",

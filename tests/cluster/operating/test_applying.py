@@ -54,6 +54,8 @@ def test_a_run_that_is_killed_while_an_index_is_built_is_finished_by_the_next(tm
         )
         file.write_text(json.dumps(written))
         assert run().returncode == 3
+        assert run("--yes").returncode == 1, "time to live may delete the items"
+        command.append("--accept-loss=orders")
         with subprocess.Popen([*command, "--yes"], **options) as killed:
             try:
                 assert "  orders: create the index one\n" in killed.stdout

@@ -256,10 +256,14 @@ def test_flags_that_select_nothing_are_named(apply, converge, monkeypatch, capsy
     ]
     for flag in ("--only=", "--only=order", "--accept-loss=order"):
         assert_blocked(apply(template(), "--yes", flag), "the templates have no such table")
-    for variable, value in (("QUORATE_ONLY", ""), ("QUORATE_LEAVE_OUT", "recovery")):
+    for variable, value in (
+        ("QUORATE_ONLY", ""),
+        ("QUORATE_LEAVE_OUT", "recovery"),
+        ("QUORATE_YES", "1"),
+    ):
         monkeypatch.setenv(variable, value)
         with pytest.raises(SystemExit, match="2"):
-            apply(template(), "--yes")
+            apply(template())
         assert variable in capsys.readouterr().err
         monkeypatch.delenv(variable)
 
@@ -272,16 +276,15 @@ def test_a_dry_run_wins_and_json_names_the_failure(apply, monkeypatch):
     def terminate(*_):
         signal.getsignal(signal.SIGTERM)(signal.SIGTERM, None)
 
-    monkeypatch.setenv("QUORATE_YES", "1")
     assert (
         outcome(template(), "--dry-run") == outcome(template(), "--dry-run", "--yes") == (3, None)
     )
-    assert outcome(template(), around=terminate) == (
+    assert outcome(template(), "--yes", around=terminate) == (
         130,
         "interrupted; the same command goes on from here",
     )
-    assert outcome(template()) == (0, None)
-    assert outcome(template(key=["id"])) == (
+    assert outcome(template(), "--yes") == (0, None)
+    assert outcome(template(key=["id"]), "--yes") == (
         1,
         "nothing was changed, because the plan is blocked for orders",
     )

@@ -292,3 +292,14 @@ def test_what_is_left_out_changes_the_exit_code(seed, client, tmp_path):
     misplaced["Resources"]["Orders"]["DeletionProtectionEnabled"] = True
     assert seed(write(tmp_path / "t.json", misplaced))[0] == 1
     assert client.list_tables()["TableNames"] == ["orders"]
+
+
+def test_a_filtered_export_does_not_stand_for_its_table(seed, client, tmp_path):
+    client.create_table(**table("items"))
+    rows = [{"Item": {"pk": {"S": key}}} for key in "ab"]
+    write_export(tmp_path / "all" / "1", rows, at=1)
+    summary = write_export(tmp_path / "all" / "2", rows[:1], at=2) / "manifest-summary.json"
+    write(summary, json.loads(summary.read_text()) | {"hasFilter": True})
+    code, printed = seed(tmp_path / "all")
+    assert (code, "it has a filter" in printed, scan(client, "items")) == (1, True, [])
+    assert (seed(summary.parent)[0], len(scan(client, "items"))) == (0, 1)

@@ -23,7 +23,7 @@ def item(key, **attributes):
 
 
 def write_export(
-    bucket: Path, records, *, table="things", hour=10, since=None, is_ion=False
+    bucket: Path, records, *, table="things", hour=10, since=None, is_ion=False, **of_summary
 ) -> Path:
     """Write items, or with `since` pairs of an old and a new image, in two files. Returns the export's folder."""
     name = f"0{hour}-{table}"
@@ -46,7 +46,7 @@ def write_export(
         "itemCount": len(lines),
         "outputFormat": "ION" if is_ion else "DYNAMODB_JSON",
     }
-    for key, data in objects + layout.manifests(files, summary | times):
+    for key, data in objects + layout.manifests(files, summary | times | of_summary):
         (bucket / key).parent.mkdir(parents=True, exist_ok=True)
         (bucket / key).write_bytes(data)
     return bucket / layout.key("")

@@ -379,3 +379,12 @@ def test_a_list_of_tables_is_refused_unless_some_are_named(quorate, tmp_path, qu
 def test_show_describes_a_table(quorate, tmp_path):
     write_export(tmp_path, random_items(0, 1))
     assert rows(quorate, "show things") == rows(quorate, "describe things")
+
+
+def test_a_filtered_export_does_not_stand_for_its_table(quorate, tmp_path, capsys):
+    write_export(tmp_path, [item("a"), item("b")])
+    part = write_export(tmp_path, [item("a")], hour=11, hasFilter=True)
+    query = "select count(*) n from things"
+    assert "011-things has a filter" in quorate("sql", query, code=1).err
+    assert cli.main(["sql", query, "--csv", f"--from-export={part}"]) == 0
+    assert capsys.readouterr().out == "n\n1\n"
