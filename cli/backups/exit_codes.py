@@ -3,7 +3,7 @@
 A code of 0 means that nothing is missing, except what the operator has accepted.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from proto import admin_pb2
 
@@ -18,10 +18,11 @@ def restore_exit_code(restore: admin_pb2.Restore) -> int:
     return int(restore.status == "FAILED" or is_incomplete(restore.omissions))
 
 
-def verify_exit_code(results: Iterable[admin_pb2.Verified]) -> int:
-    """Return 1 if a restore on an empty cluster would fail or lack something."""
+def verify_exit_code(results: Sequence[admin_pb2.Verified]) -> int:
+    """Return 1 if a restore on an empty cluster would fail or lack something, or if nothing was read."""
     return int(
-        any(each.problems or each.trouble or is_incomplete(each.omissions) for each in results)
+        all(each.table_name and not each.at_ms for each in results)
+        or any(each.problems or each.trouble or is_incomplete(each.omissions) for each in results)
     )
 
 

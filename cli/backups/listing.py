@@ -122,6 +122,8 @@ def describe_verified(found: admin_pb2.Verified) -> str:
         what = f"backup {found.backup_name}: {what}"
     if found.trouble and not found.at_ms:
         return f"{what}: NO TIME CAN BE RESTORED: {found.trouble}"
+    if found.table_name and not (found.at_ms or found.problems):
+        return f"{what}: NOT VERIFIED: {' '.join(found.notes)}"
     if found.at_ms:
         what += f" at {time_text(found.at_ms)}"
     state = "INCOMPLETE" if is_incomplete(found.omissions) else "whole"

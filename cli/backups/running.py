@@ -252,5 +252,7 @@ class _Command:
         if self.flags.json:
             self._show([plain(each) for each in results])
         elif not results:
-            self._show(None, "there are no backups, and no tables with recovery on")
+            self._show(
+                None, "NOTHING IS VERIFIED: there are no backups, and no tables with recovery on"
+            )
         return verify_exit_code(results)

@@ -37,6 +37,7 @@ from datamodel.catalog.cluster_backups.settings import (
     expiry_attribute,
     protecting,
     setting_names,
+    with_denials_by_name,
 )
 from datamodel.catalog.cluster_backups.strong_tables import restored_strong
 from datamodel.catalog.cluster_backups.triggers import TableCopy
@@ -82,6 +83,7 @@ class Drafter:
         self._origin = origin
         self._remarks = remarks
         self._attached = self._known_attachments()
+        self._coming_ids: set[str] = set()
 
     async def table(self, source: Source, name: str, request: RestoreTableRequest) -> RestorePlan:
         """Return the plan that restores one table under a name."""
@@ -123,6 +125,7 @@ class Drafter:
         """Return the plan that restores these tables, and all else that the origin's copy of the catalog has."""
         target, copy, remarks = self._target, self._origin.copy, self._remarks
         identities = await self._identities(request)
+        self._coming_ids = {row.id for row in identities.rows()}
         kms = planned_kms(
             self._context, self._secret_cipher, target, self._origin, request, remarks
         )
@@ -200,6 +203,8 @@ class Drafter:
         days = origin.holdings.recovery_days.get(table.uuid)
         if days and (source.backup is None or not attachments.recovery_days):
             attachments = replace(attachments, recovery_days=days)
+        if not (isinstance(request, RestoreTableRequest) and request.without_protection):
+            attachments = self._with_denials(attachments)
         uuid = str(UUID(bytes=self._context.random_bytes(16), version=4))
         strong = self._strong_part(source, name, uuid)
         if strong is not None and not source.is_replica:
@@ -237,6 +242,31 @@ class Drafter:
             attachments,
             source.is_replica,
         )
+
+    def _with_denials(self, attached: Attachments) -> Attachments:
+        """Return a table's settings with policies that still deny those whom the restore leaves behind."""
+        origin, directory = self._origin, self._target.directory
+        if origin.holdings.is_own:
+            return attached
+        described = origin.copy or origin.access
+        had = set() if described is None else {row.id for row in described.identities.rows()}
+
+        def is_known(unique_id: str) -> bool:
+            # One that its own cluster had deleted is nobody there either.
+            is_here = unique_id in self._coming_ids or directory.by_id(unique_id) is not None
+            return is_here or unique_id not in had
+
+        try:
+            policy, stream_policy = (
+                each and with_denials_by_name(each, is_known)
+                for each in (attached.policy, attached.stream_policy)
+            )
+        except UnmovablePolicy as error:
+            raise Refused(
+                f"{error}. Restore the cluster's identities with it, or that table with --table and "
+                "--without-protection"
+            ) from None
+        return replace(attached, policy=policy, stream_policy=stream_policy)
 
     def _strong_part(self, source: Source, name: str, uuid: str) -> StrongTable | None:
         """Return what makes the new table a replica row or a stretch row; None if it is a regional table."""

@@ -54,8 +54,8 @@ def table_notes(plan: RestorePlan, directory: Directory) -> Iterator[str]:
             for _, unique_id in policy.bindings
             if unique_id not in coming and directory.by_id(unique_id) is None
         ],
-        "The resource policy of {} names users or roles that this cluster does not have. Those statements apply "
-        "to nobody, not even to a namesake, until the policy is put again.",
+        "The resource policy of {} names users or roles that this cluster does not have. What it allows them, it "
+        "allows no namesake until it is put again.",
     )
 
 

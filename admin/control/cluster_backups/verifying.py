@@ -14,12 +14,13 @@ from typing import Final
 
 from admin.control.backups.cuts import Lost, told
 from admin.control.cluster_backups import choice, stored
+from admin.control.cluster_backups.access_copy import read_access_copy
 from admin.control.cluster_backups.choice import Archived, Holdings, Source
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from admin.control.cluster_backups.drafting import Drafter
 from admin.control.cluster_backups.empty_cluster import EmptyCluster
 from admin.control.cluster_backups.holdings import holdings_for, is_listed, parts_of_copy
-from admin.control.cluster_backups.kms_keys import read_restorable_copy
+from admin.control.cluster_backups.kms_keys import read_key_copies, read_restorable_copy
 from admin.control.cluster_backups.listings import shown_omissions
 from admin.control.cluster_backups.subjects import Subject, subject_key, subjects, title_of
 from admin.control.cluster_backups.targets import Origin, Remarks
@@ -75,6 +76,8 @@ class Verifier:
         is_named = request.target or request.at_ms
         if holdings.problems and not is_named:
             yield admin_pb2.Verified(backup_name=holdings.home, problems=holdings.problems)
+        if problems := await self._problems_of_copies(holdings.home, with_keys=not is_named):
+            yield admin_pb2.Verified(problems=problems)
         results = self._read_named(holdings, request) if is_named else self._read_all(holdings)
         async for subject, found in results:
             is_whole = not (found.problems or found.omissions)
@@ -82,6 +85,17 @@ class Verifier:
                 yield found
             elif is_named:
                 raise NotFound(f"{title_of(subject)} was deleted while it was being read")
+
+    async def _problems_of_copies(self, home: str, *, with_keys: bool) -> list[str]:
+        """Read the copy of identities and policies, as every restore does, and those of KMS keys."""
+        store, remarks = self._empty_cluster().context.store, Remarks(accepts_loss=True)
+        try:
+            await read_access_copy(store, home)
+            if with_keys:
+                await read_key_copies(store, home, remarks)
+        except (Damaged, KeyMissing) as error:
+            return [_problem(error)]
+        return [each.text for each in remarks.omissions]
 
     async def _is_deleted(
         self, subject: Subject, holdings: Holdings, offered: Container[str]

@@ -5,7 +5,7 @@ warm throughput too. The rest comes when the items are in: the stream must not r
 must not delete from half a table, and a table whose restore fails must not be protected from deletion.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import TypeVar
 from uuid import UUID, uuid5
@@ -28,7 +28,8 @@ from datamodel.catalog.tables.table_descriptions import (
 )
 from datamodel.catalog.tables.table_requests import stream_label
 from datamodel.items.global_indexes import GlobalIndex
-from datamodel.policies.moving import moved_document
+from datamodel.policies.documents import PolicyKind, parse_policy
+from datamodel.policies.moving import UnmovablePolicy, moved_document
 
 _Part = TypeVar("_Part", TableDescription, GlobalIndex)
 
@@ -200,6 +201,33 @@ def moved_policy(
     document = moved_document(policy.document, *arns)
     return ResourcePolicyRow(
         table.table_id, table.name, label, document, policy.bindings, now_ms, version=1
+    )
+
+
+def with_denials_by_name(policy: SavedPolicy, is_known: Callable[[str], bool]) -> SavedPolicy:
+    """Return a policy for a cluster that may lack the users and roles to whose unique ids it is bound.
+
+    One that is denied something is then matched by its ARN, or a user who is created again would escape. One that
+    is only allowed something stays bound, so that a namesake inherits nothing.
+
+    Raises:
+        UnmovablePolicy: An absent one is both denied and allowed something.
+    """
+    absent = {arn for arn, bound in policy.bindings if not is_known(bound.partition(":")[0])}
+    if not absent:
+        return policy
+    denied: set[str] = set()
+    favoured: set[str] = set()
+    for each in parse_policy(policy.document, PolicyKind.RESOURCE).statements:
+        (denied if each.is_deny != each.not_principal else favoured).update(
+            each.principals & absent
+        )
+    if both := denied & favoured:
+        raise UnmovablePolicy(
+            f"a resource policy both allows and denies something to {min(both)}, whom this cluster lacks"
+        )
+    return replace(
+        policy, bindings=tuple(each for each in policy.bindings if each[0] not in denied)
     )
 
 

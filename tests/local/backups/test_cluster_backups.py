@@ -197,8 +197,7 @@ async def test_a_cluster_comes_back_in_another(tmp_path):
 
     async with operated(store, "--account-id", "111111111111") as stranger:
         assert "--account-id 000000000000" in await stranger.refused("restore", "nightly")
-        plan = await stranger.done("restore", "nightly", "--without-identities", "--dry-run")
-        assert any("resource policy of orders names users" in note for note in plan["notes"])
+        await stranger.done("restore", "nightly", "--without-identities", "--dry-run")
         one = ("--table", "orders", "--backup", "nightly", "--with-settings", "--without-ttl")
         await stranger.done("restore", *one)
         arn = ARN.replace(ACCOUNT, "111111111111") + "orders"

@@ -12,10 +12,10 @@ from datamodel.catalog.identities.rows import AccessKey, User
 from datamodel.catalog.kms.rows import KmsKey
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS
-from runtime.archive.formats import access_key
+from runtime.archive.formats import access_key, kms_copy_key
 from runtime.cluster.catalog import remove
 from tests.conformance.tables import create_request
-from tests.local.backups.operators import missing, operated, table_names
+from tests.local.backups.operators import ACCOUNT, missing, operated, table_names
 from tests.local.backups.test_cluster_backups import (
     ALICE,
     ALICES_KEY,
@@ -161,6 +161,8 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
     damage(tmp_path / access_key(old.home))
     async with operated(tmp_path, *KEY) as new:
         assert "access is damaged" in await new.refused("restore", "nightly")
+        ran = await new.quorate("backups", "verify", "nightly")
+        assert (ran.code, "access is damaged" in ran.out) == (1, True)
         await new.done("restore", "nightly", "--accept-loss")
 
 
@@ -197,6 +199,45 @@ async def test_one_table_keeps_its_last_protection_even_after_its_deletion(tmp_p
         )
         await new.done(*single, "--without-protection")
         assert not new.admin.catalog.view.tables["orders"].deletion_protection
+
+
+@on_loop
+async def test_a_verification_that_has_read_nothing_or_a_damaged_key_fails(tmp_path):
+    async with operated(tmp_path, *KEY) as old:
+        assert (await old.quorate("backups", "verify")).code == 1
+        await old.done("backup", "nightly")
+        key = (await new_key(old)).rpartition("/")[2]
+        await old.done("backups", "verify")
+    damage(tmp_path / kms_copy_key(old.home, key))
+    async with operated(tmp_path, *KEY) as new:
+        ran = await new.quorate("backups", "verify", "--from", old.home)
+        assert (ran.code, f"{key} is damaged" in ran.out) == (1, True)
+
+
+@on_loop
+async def test_a_namesake_in_another_cluster_is_denied_what_the_user_was_and_allowed_nothing(
+    tmp_path,
+):
+    def statement(effect, user):
+        principal = {"AWS": f"arn:aws:iam::{ACCOUNT}:user/{user.name}"}
+        return deny_scans("orders")["Statement"][0] | {"Effect": effect, "Principal": principal}
+
+    async with operated(tmp_path, *KEY) as old:
+        await furnish(old)
+        await old.identities.change(lambda draft: draft.put(BOB))
+        for backup, allowed in ("apart", BOB), ("both", ALICE):
+            policy = {"Statement": [statement("Deny", ALICE), statement("Allow", allowed)]}
+            await old.call(
+                "PutResourcePolicy", ResourceArn=ARN + "orders", Policy=json.dumps(policy)
+            )
+            await old.done("backup", backup)
+    async with operated(tmp_path, *KEY) as new:
+        one = "restore", "--table", "orders", "--backup"
+        assert "both allows and denies" in await new.refused(*one, "both")
+        await new.done(*one, "apart")
+        (row,) = new.admin.catalog.view.rows(ResourcePolicyRow).values()
+        denied, allowed = (each.principals for each in row.policy.statements)
+        assert (denied, allowed) == ({f"arn:aws:iam::{ACCOUNT}:user/alice"}, {BOB.id})
 
 
 @pytest.mark.parametrize("has_access_copy", [True, False])
