@@ -6,11 +6,11 @@ from pathlib import Path
 from runtime.objects.directory import DirectoryStore, folder_threads
 from runtime.objects.keys import check_key, is_bucket_name
 from runtime.objects.memory import MemoryStore
-from runtime.objects.store import Bucket, Listed, NoSuchBucket, ObjectStore
+from runtime.objects.store import Bucket, Listed, NoSuchBucket, ObjectStore, StoreRefused
 
 
 class FolderBuckets:
-    """Each folder in a directory is a bucket. Owners and encryption are ignored, as by most S3 services."""
+    """Each folder in a directory is a bucket. Owners are ignored, and a request for a KMS key is refused."""
 
     def __init__(self, directory: Path, archive: Path | None = None) -> None:
         """Create it. `archive` is the folder of the cluster's own backups, which no bucket may reach."""
@@ -22,6 +22,8 @@ class FolderBuckets:
         """See `Buckets`."""
         if not is_bucket_name(bucket.name):
             return impossible_bucket(bucket.name)
+        if bucket.sse_algorithm == "KMS":
+            return _Deferred(_refuse_kms_key)
         folder = self._directory / bucket.name
         return DirectoryStore(folder, is_bucket=True, closed=self._archive, threads=self._threads)
 
@@ -63,6 +65,13 @@ def impossible_bucket(name: str) -> ObjectStore:
         raise NoSuchBucket(f"The specified bucket does not exist: {name!r} is no name of a bucket")
 
     return _Deferred(find)
+
+
+def _refuse_kms_key(_is_write: bool) -> ObjectStore:
+    raise StoreRefused(
+        "KMS.NotFoundException: a bucket that is a folder has no KMS keys, and its files would be plain. "
+        "Leave out S3SseAlgorithm and S3SseKmsKeyId, or start the cluster with --buckets s3"
+    )
 
 
 class _Deferred:

@@ -184,6 +184,8 @@ def summary_manifest(
         "itemCount": row.item_count,
         "outputFormat": row.export_format,
         **more,
+        # Not AWS's. Without it, a reader of the files would take a part of the table for the whole.
+        **({"hasFilter": True} if row.selection else {}),
     }
 
 

@@ -232,6 +232,23 @@ async def test_failures_say_why_and_leave_no_data():
 
 
 @on_loop
+async def test_a_folder_takes_no_export_that_asks_for_a_kms_key_and_shows_a_filter(tmp_path):
+    (tmp_path / "files").mkdir()
+    async with started("--buckets", str(tmp_path)) as database:
+        await recoverable(database)
+        await put_all(database, ITEMS)
+        keyed = await export(database, S3Bucket="files", S3SseAlgorithm="KMS", S3SseKmsKeyId="k")
+        assert (keyed["FailureCode"], list(tmp_path.glob("files/*"))) == (
+            "KmsNotFoundException",
+            [],
+        )
+        for members in {}, {"FilterSpecification": {"ProjectionExpression": "pk"}}:
+            done = await export(database, S3Bucket="files", **members)
+            summary = json.loads((tmp_path / "files" / done["ExportManifest"]).read_text())
+            assert summary.get("hasFilter") == (True if members else None)
+
+
+@on_loop
 async def test_tokens_lists_and_the_life_of_records():
     async with started() as database:
         await recoverable(database)
