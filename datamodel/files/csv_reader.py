@@ -2,8 +2,8 @@
 
 Keys of the table and its indexes get their defined types. All other columns are strings, exactly as written, and an
 empty field is left out. A row that cannot be taken is a fault, and the next row is read.
-Names in the header lose the blanks around them. Leading columns without a name are the row labels of pandas and R,
-and are left out.
+Names in the header lose the blanks around them. Leading columns without a name are left out if they have the
+row numbers of pandas and R.
 
 Sources: the developer guide, "Amazon S3 import formats".
 """
@@ -274,7 +274,11 @@ class CsvParser:
             )
         if self._header_line and len(names) > 1 and self._repeats_header(fields):
             raise ValidationError("The row repeats the header. Remove it.")
-        first = self._label_count
+        # Other labels are data, which must not be dropped.
+        labels = enumerate(fields[: self._label_count])
+        first = next(
+            (at for at, each in labels if each and not each.isdecimal()), self._label_count
+        )
         named = zip(names[first:], fields[first:], strict=False)
         attributes = {name: {"S": field} for name, field in named if field}
         if "" in attributes:

@@ -148,13 +148,37 @@ async def test_rows_that_cannot_be_taken_are_listed_and_the_others_stay(caplog):
         assert "Give InputCompressionType GZIP" in errors[5]["errorMessages"][0]
         assert [
             json.loads(each.error) for each in caplog.records if each.msg == "import error"
-        ] == errors
+        ] == [each | {"errorMessages": []} for each in errors]
         told = done["FailureMessage"].splitlines()
         assert told[0].startswith(
             "Some of the items failed validation checks and were not imported."
         )
         assert told[1].startswith("data/1, line 2: One or more")
         assert told[6:8] == ["Further errors: 1.", "Objects that were not read to their end: 2."]
+
+
+@pytest.mark.parametrize(
+    ("flags", "table", "is_plain"),
+    [
+        ((), {}, True),
+        (("--encryption=on",), {}, False),
+        ((), {"SSESpecification": {"Enabled": True}}, False),
+    ],
+)
+@on_loop
+async def test_only_the_store_of_a_plain_table_and_no_log_quotes_a_value(
+    flags, table, is_plain, caplog
+):
+    async with started(*flags) as database:
+        database.buckets.make("files").content["data/1"] = lines(
+            keyed("a") | {"n": {"N": "secret"}}
+        )
+        done = await imported(database, table=table)
+        assert "secret" in done["FailureMessage"]
+        (error,) = error_list(database, done)
+        assert (error["itemS3Pointer"]["line"], "secret" in str(error)) == (1, is_plain)
+        assert "import error" in caplog.messages
+        assert "secret" not in str([vars(each) for each in caplog.records])
 
 
 @on_loop

@@ -196,7 +196,9 @@ class BulkPutJobs:
             job, remove(job), lambda row: _ended(_failed(row, failure), now_ms)
         )
         if row.status == "FAILED":
-            log.warning("bulk put failed", extra={"table": row.table_name, "reason": row.failure})
+            log.warning(
+                "bulk put failed", extra={"table": row.table_name, "code": row.failure_code}
+            )
         if job.step != Step.BEGIN:
             with suppress(StoreUnavailable):  # `OldRecords` deletes them later
                 await Notes(self._home, row.operation_id).delete()

@@ -20,12 +20,16 @@ from runtime.objects.store import NoSuchBucket, NoSuchObject, StoreRefused
 log = logging.getLogger(__name__)
 
 
-def error_line(import_arn: str, bucket: str, key: str, fault: Fault) -> bytes:
-    """A line of a list. `line` is Quorate's own member, and is absent where no line is to blame."""
+def error_line(import_arn: str, bucket: str, key: str, fault: Fault, *, quotes: bool) -> bytes:
+    """A line of a list. `line` is Quorate's own member, and is absent where no line is to blame.
+
+    A message may quote a key or a value, so it is there only with `quotes`.
+    """
     pointer = {"bucket": bucket, "key": key, "itemIndex": fault.item_index}
     if fault.line:
         pointer["line"] = fault.line
-    error = {"itemS3Pointer": pointer, "importArn": import_arn, "errorMessages": [fault.reason]}
+    messages = [fault.reason] if quotes else []
+    error = {"itemS3Pointer": pointer, "importArn": import_arn, "errorMessages": messages}
     return msgspec.json.encode(error) + b"\n"
 
 

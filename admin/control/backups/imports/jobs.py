@@ -41,6 +41,7 @@ from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, remove, update
+from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import Bucket, ObjectChanged, ObjectStore, StoreUnavailable
 from runtime.process.platform import Platform
 
@@ -145,9 +146,9 @@ class ImportJobs:
 
     async def _fill(self, job: JobRow, row: ImportRow, table: TableDescription) -> JobRow:
         now, request = self._platform.now, row.request
-        tally = _Tally(
-            row, self._arn(row.table_name, row.import_id), request.S3BucketSource.S3Bucket
-        )
+        # The list of errors is plain, in a store that otherwise has nothing readable of such a table.
+        is_plain = table.kms_key is None and not is_encrypting(self._catalog.view)
+        tally = _Tally(row, self._arn(row.table_name, row.import_id), quotes=is_plain)
         batches = read_batches(
             *self._source(row),
             layout_of(request, table),
@@ -192,14 +193,16 @@ class ImportJobs:
 
     async def _note(self, job: JobRow, tally: "_Tally", step: Step) -> JobRow:
         """Store the progress. All items that it counts must have been written."""
-        row, lines = tally.row, tally.lines
+        row, places = tally.row, tally.places
+        lines = tally.lines
         await self._lists.add(row.import_id, tally.stored_count, lines)
         job = replace(job, step=step, version=job.version + 1)
         row = replace(row, version=row.version + 1)
         await self._catalog.write([update(job), update(row)])
         tally.row, tally.lines, tally.stored_count = row, [], tally.stored_count + len(lines)
-        for line in lines:
-            log.warning("import error", extra={"error": line.decode().rstrip()})
+        tally.places = []
+        for place in places:
+            log.warning("import error", extra={"error": place.decode().rstrip()})
         return job
 
     async def _abandon(self, begun: JobRow, failure: Failure) -> JobRow | None:
@@ -223,12 +226,7 @@ class ImportJobs:
         )
         await self._catalog.write([remove(job), update(ended), *writes])
         if row.failure_code:
-            told = {
-                "table": row.table_name,
-                "code": row.failure_code,
-                "reason": row.failure_message,
-            }
-            log.warning("import failed", extra=told)
+            log.warning("import failed", extra={"table": row.table_name, "code": row.failure_code})
 
 
 async def _pages(sorter: Sorter) -> AsyncIterator[list[ArchivedItem]]:
@@ -248,18 +246,22 @@ class _Tally:
         row: The row with the position and counters after the last batch, and the version that is stored.
         stored_count: Errors that are in the store's list.
         lines: The errors that follow, as far as they are listed.
+        places: The same without their messages, for the log.
     """
 
-    def __init__(self, row: ImportRow, arn: str, bucket: str) -> None:
+    def __init__(self, row: ImportRow, arn: str, *, quotes: bool) -> None:
         self.row = row
         self.stored_count = min(row.error_count, ERRORS_LISTED_MAX)
         self.lines: list[bytes] = []
-        self._line_of = partial(error_line, arn, bucket)
+        self.places: list[bytes] = []
+        self._line_of = partial(error_line, arn, row.request.S3BucketSource.S3Bucket)
+        self._quotes = quotes
 
     def add(self, batch: Batch[Checked]) -> None:
         row, key, faults = self.row, batch.source.key, batch.content.faults
         listed = faults[: max(0, ERRORS_LISTED_MAX - row.error_count)]
-        self.lines += [self._line_of(key, fault) for fault in listed]
+        self.lines += [self._line_of(key, fault, quotes=self._quotes) for fault in listed]
+        self.places += [self._line_of(key, fault, quotes=False) for fault in listed]
         told = [
             f"{key}, {f'line {each.line}' if each.line else f'record {each.item_index + 1}'}: {each.reason}"
             for each in faults[: ERRORS_TOLD_MAX - len(row.first_errors)]

@@ -14,7 +14,7 @@ ONE_READING = [
 # Each has one item: the number 1 as `id`, "a" as `text`, and "Lund, SE" as `city`.
 HEADERS = [
     ',id,text,city\n0,1,a,"Lund, SE"\n',  # pandas
-    ',,id,text,city\nx,0,1,a,"Lund, SE"\n',  # pandas, with an index of two levels
+    ',,id,text,city\n7,0,1,a,"Lund, SE"\n',  # pandas, with an index of two levels
     '"","id","text","city"\n"1",1,"a","Lund, SE"\n',  # R's write.csv
     '"";"id";"text";"city"\n"1";1;"a";"Lund, SE"\n',  # R's write.csv2
     "\tid\ttext\tcity\n0\t1\ta\tLund, SE\n",

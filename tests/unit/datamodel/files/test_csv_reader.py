@@ -252,7 +252,8 @@ def test_row_labels_and_blanks_around_names(text):
     assert "repeats the header" in read(text + text)[1][1]
 
 
-def test_only_leading_columns_may_have_no_name():
+def test_only_leading_columns_of_row_numbers_may_have_no_name():
+    assert read(",,id\n0,Mazda,1\n") == [(2, "Column 2 has a value, but no name in the header.")]
     assert read("id,,a\n1,x,y\n") == [(2, "Column 2 has a value, but no name in the header.")]
 
 
