@@ -14,6 +14,7 @@ pacing.py           how fast a table is read and written
 scanning.py         the parallel scan
 writing.py          writes in batches
 exports.py          exports in a folder or a bucket
+spool.py            an encrypted temporary file
 moves.py            the guard for tables that are being moved
 follower_state.py   what a follower stores at its target
 """

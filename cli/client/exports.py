@@ -1,13 +1,12 @@
 """Finds exports in a folder or a bucket, and reads their items or changes.
 
-Each file is checked against its manifest before a line of it is given. It waits in a temporary file meanwhile.
+Each file is checked against its manifest before a line of it is given. It waits in a `Spool` meanwhile.
 """
 
 import asyncio
 import base64
 import gzip
 import hashlib
-import tempfile
 import threading
 import zlib
 from collections.abc import Callable, Coroutine, Iterator, Mapping
@@ -24,6 +23,7 @@ from cli.base.failures import CommandFailed
 from cli.client.credentials import key_for_exports
 from cli.client.definitions import Members
 from cli.client.endpoints import REAL_TIME, RETRY_TIMEOUT_S, Endpoint, Pauses
+from cli.client.spool import Spool
 from cli.client.writing import delete_request, put_request
 from datamodel.errors import DynamoDBError
 from datamodel.files.ion.text import TextIon
@@ -53,7 +53,7 @@ class Summary(msgspec.Struct, rename="camel", frozen=True):
     export_time: _Time | None = None
     export_from_time: _Time | None = None
     export_to_time: _Time | None = None
-    has_filter: bool = False  # only Quorate's exports tell, and not those up to 1.0.0rc1
+    has_filter: bool = False  # False also where the manifest does not tell, as AWS's never does
 
     @property
     def table_name(self) -> str:
@@ -253,19 +253,18 @@ async def fetch(store: ObjectStore, file: DataFile) -> IO[bytes]:
 
     Raises `StoreError`, `CommandFailed` or `OSError`.
     """
-    spool, digest = tempfile.TemporaryFile(), hashlib.md5(usedforsecurity=False)  # noqa: SIM115
+    spool, digest = Spool(), hashlib.md5(usedforsecurity=False)
     try:
         # The manifest has the whole key of the bucket that the export went to.
         async for chunk in store.read(f"/{file.key}".rpartition(f"/{ROOT}/")[2]):
-            spool.write(chunk)
+            spool.append(chunk)
             digest.update(chunk)
         if base64.b64encode(digest.digest()).decode() != file.md5:
             raise CommandFailed(f"{file.key} is damaged: it does not match its manifest")
-        spool.seek(0)
+        return spool.reader()
     except BaseException:
         spool.close()
         raise
-    return spool
 
 
 def request_of(change: Change) -> msgspec.Raw:

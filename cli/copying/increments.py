@@ -5,7 +5,7 @@ from functools import partial
 from itertools import islice
 from typing import TextIO, TypeAlias
 
-from cli.base.failures import CommandFailed
+from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
 from cli.base.messages import tell
 from cli.client import exports
 from cli.client.definitions import Members, keys_of
@@ -16,7 +16,7 @@ from cli.client.writing import Writer
 from cli.copying.applied import FORGET, Applied, AppliedExports
 from cli.copying.comparing.reading import BATCH_KEYS, Table
 from cli.copying.projections import Shown, Suspects
-from cli.copying.tables import EXIT_EXCEPT, Wishes
+from cli.copying.tables import Wishes
 from datamodel.expressions import parse_projection
 from datamodel.plurals import counted
 
@@ -54,6 +54,11 @@ class Increments:
             raise CommandFailed(
                 f"there is no table {name} at {self._target.url}: import the full export first"
             )
+        if chain[0].summary.table_id == table.get("TableId", ""):
+            raise CommandFailed(
+                f"{name} at {self._target.url} is the exported table itself, whose later writes the exports would"
+                " undo: give the copy's endpoint as --to"
+            )
         self.outcome["table"] = name
         note = AppliedExports(self._target, table, chain[0].summary)
         if self._wishes.forget:
@@ -87,7 +92,7 @@ class Increments:
             )
         for doubt in self._doubts:
             tell(err, f"{name} may lack changes: {doubt}")
-        return EXIT_EXCEPT if self._doubts else 0
+        return EXIT_INCOMPLETE if self._doubts else 0
 
     def _checked(
         self, pending: Sequence[exports.Increment], table: Members, err: TextIO
@@ -103,8 +108,11 @@ class Increments:
         if not self._wishes.dry_run:
             confirm_write(self._target, table, err, is_meant=self._wishes.write_to_follower)
         untold = [each for each in pending if not self._check_filter(each, changes[each], name)]
-        if untold and not self._wishes.unfiltered:
+        if self._wishes.unfiltered:
+            untold = [each for each in untold if each.summary.has_filter]
+        if untold:
             self._check_images(untold, changes, name)
+        if untold := [each for each in untold if not each.summary.has_filter]:
             self._doubts.append(
                 f"the target cannot tell whether {counted(len(untold), 'export')} had a filter. If none has,"
                 " give --unfiltered"

@@ -31,6 +31,8 @@ from datamodel.policies.moving import UnmovablePolicy, moved_document
 GUARDS: Final = (Setting.AUTHENTICATION, Setting.ENCRYPTION, Setting.TAGS, Setting.POLICIES)
 """The settings that decide who can read the items, so the target has them before the first one. Tags are among
 them, because policies of IAM, which the API does not show, may test them."""
+BEFORE_FILLING: Final = (*GUARDS, Setting.TIME_TO_LIVE)
+"""What is checked of a table that is there. A time to live of its own would delete items that the source keeps."""
 SETTLE_S: Final = 120.0
 """How long a setting that was accepted may take to show. A change of the key takes longest."""
 EMULATOR_SETTLE_S: Final = 1.0
@@ -356,14 +358,15 @@ class Protections:
             yield Gap(Setting.STREAM, f"the stream of {view}", obstacle, change)
 
     def _time_to_live(self, _table: Members, there: Members | None) -> Iterable[Gap]:
-        if not (attribute := expiry_attribute(self._source.endpoint, self._old)):
-            return
+        attribute = expiry_attribute(self._source.endpoint, self._old)
         present = expiry_attribute(self._target.endpoint, self._new) if there else ""
-        if present != attribute:
+        if present not in ("", attribute):
+            reason = f"the target's time to live deletes by {present}: switch it off"
+            yield Gap(Setting.TIME_TO_LIVE, "the lifetime of its items", reason)
+        elif present != attribute:
             wish = {"Enabled": True, "AttributeName": attribute}
             change = self._change("UpdateTimeToLive", TimeToLiveSpecification=wish)
-            obstacle = f"the target's is by {present}" if present else ""
-            yield Gap(Setting.TIME_TO_LIVE, f"time to live by {attribute}", obstacle, change)
+            yield Gap(Setting.TIME_TO_LIVE, f"time to live by {attribute}", close=change)
 
     def _indexes(self, table: Members, there: Members | None) -> Iterable[Gap]:
         present = index_names(there or table)

@@ -5,7 +5,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final, TextIO
 
-from cli.base.failures import CommandFailed
+from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
 from cli.base.messages import tell
 from cli.client.definitions import Members, are_replicas, keys_of
 from cli.client.endpoints import Endpoint
@@ -16,11 +16,9 @@ from cli.client.scanning import Scan, segments_for
 from cli.client.tables import await_table, describe, has_items
 from cli.client.writing import Writer, batches, put_request
 from cli.copying.comparing import comparison, results
-from cli.copying.protections import GUARDS, Protections, flags_for
+from cli.copying.protections import BEFORE_FILLING, GUARDS, Gap, Protections, flags_for
 from cli.copying.settings import Setting
 
-EXIT_EXCEPT: Final = 4
-"""The exit code of a copy that is done, except for what it names."""
 _AFTER_ITEMS: Final = (
     Setting.RECOVERY,
     Setting.STREAM,
@@ -92,7 +90,7 @@ class TableCopy:
         self._protections = Protections(
             source, target, names, wishes.leave_out, wishes.kms_key, moves_items=not wishes.no_items
         )
-        self._protections.check(GUARDS)
+        self._protections.check(GUARDS if there is None else BEFORE_FILLING)
 
     def _check_direction(self, there: Members) -> None:
         """Refuse a target whose writes reach the source, or that is the written side of a move."""
@@ -134,7 +132,7 @@ class TableCopy:
 
         self._prepare(say)
         is_whole = self._wishes.no_items or self._copy_items(out, err)
-        gaps = self._protections.carry(_AFTER_ITEMS, say)
+        gaps = self._carry_the_rest(say, may_have_own_items=self._exists and not is_whole)
         if self._wishes.no_items:
             print(f"{self._new}: settings copied", file=out)
         self.outcome |= {"is_whole": is_whole, "not_copied": list(map(str, gaps))}
@@ -142,7 +140,7 @@ class TableCopy:
             print(f"{self._new}: not copied: {gap}; {flags_for([gap])} accepts that", file=out)
         if not is_whole:
             return 1
-        return EXIT_EXCEPT if gaps else 0
+        return EXIT_INCOMPLETE if gaps else 0
 
     def _prepare(self, say: Callable[[str], None]) -> None:
         """Return when the target's table is there, with all that decides who can read it."""
@@ -156,6 +154,12 @@ class TableCopy:
                 if not has_items(self._target, self._new):
                     self._target.call("DeleteTable", {"TableName": self._new})
         self._protections.refuse(gaps)
+
+    def _carry_the_rest(self, say: Callable[[str], None], *, may_have_own_items: bool) -> list[Gap]:
+        held = [Setting.TIME_TO_LIVE] if may_have_own_items else []
+        gaps = self._protections.carry([each for each in _AFTER_ITEMS if each not in held], say)
+        reason = "it could delete items that only the target has"
+        return gaps + [each._replace(obstacle=reason) for each in self._protections.gaps(held)]
 
     def _copy_items(self, out: TextIO, err: TextIO) -> bool:
         wishes = self._wishes

@@ -53,7 +53,7 @@ def measure(flags, stack):
 
     def start(*words):
         words = [*words, "--from=aws", f"--from-region={REGION}", f"--to={cluster.http}"]
-        words.append("--leave-out=authentication")
+        words += ["--leave-out=authentication", "--leave-out=encryption"]
         command = Command(words, (sys.executable, "-c", PROGRAM), HOME=str(folder), **variables)
         return stack.enter_context(closing(command))
 

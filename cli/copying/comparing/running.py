@@ -2,11 +2,11 @@
 
 import argparse
 from collections.abc import Iterator, Mapping
-from typing import Final, TextIO
+from typing import TextIO
 
 from cli.base.consent import demand_consent
 from cli.base.escaping import printable
-from cli.base.failures import CommandFailed
+from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, open_sides
@@ -20,9 +20,6 @@ from cli.copying.comparing.results import (
     lines,
     verdict_of,
 )
-
-EXIT_ONLY_SAMPLED: Final = 4
-"""The sample is equal, which proves nothing about the other items."""
 
 
 def run_compare(
@@ -50,7 +47,7 @@ def run_compare(
     if flags.json:
         print(as_json(verdict, results, failure), file=out)
     if verdict is Verdict.EQUAL and flags.sample:
-        return EXIT_ONLY_SAMPLED
+        return EXIT_INCOMPLETE  # it proves nothing about the other items
     return code or int(verdict)
 
 

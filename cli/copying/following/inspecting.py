@@ -36,7 +36,7 @@ from cli.copying.following.failures import (
 )
 from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
-from cli.copying.protections import GUARDS, Protections
+from cli.copying.protections import BEFORE_FILLING, GUARDS, Protections
 from datamodel.advice.prices import read_prices, shipped_text
 
 EXPORT_BLUR_S: Final = 60.0
@@ -121,10 +121,10 @@ class Inspector:
         else:
             table = self.source_table()
             lines = self._check_new(table)
-            if not self._options.is_skipping and (gaps := self.protections.check(GUARDS)):
-                lines.append(
-                    f"will get before the first item: {', '.join(each.what for each in gaps)}"
-                )
+            if not self._options.is_skipping:
+                gaps = self.protections.check(BEFORE_FILLING)
+                if coming := [each.what for each in gaps if each.setting in GUARDS]:
+                    lines.append(f"will get before the first item: {', '.join(coming)}")
             load = "scan" if self._options.since is None else ""
             left = table.get("ItemCount", 0)
             if self._options.export:
@@ -289,16 +289,9 @@ class Inspector:
                 f"{place} has items of its own, which the source would never delete: empty it,"
                 f" or give {self._old}=NEW_NAME or --into-existing"
             )
-        lines = []
-        if expiry_attribute(self._target, self._new):
-            lines.append(
-                "the target has time to live on: it may delete items before the source does"
-            )
         if stream_of(there):
-            lines.append(
-                "the target has a stream: its consumers will see every item that is copied"
-            )
-        return lines
+            return ["the target has a stream: its consumers will see every item that is copied"]
+        return []
 
     def _exports(self, table: Members) -> Chosen:
         source = identity_of(self._source.url, table)

@@ -15,6 +15,7 @@ from cli.client.pacing import SAVED_UNITS, default_units
 from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
+from cli.copying.protections import GUARDS, Protections, flags_for
 from cli.copying.settings import Setting
 from cli.copying.switching import settings
 from cli.copying.switching.options import Options
@@ -40,8 +41,8 @@ def check(
         )
     settings.check_usable(pair.new_table, new.url)
     pair.expiries = expiry_attribute(old, pair.old_name), expiry_attribute(new, pair.new_name)
-    if Setting.TIME_TO_LIVE not in options.follower.leave_out:
-        for warning in settings.check_time_to_live(*pair.expiries, new, pair.new_name):
+    if pair.protections.check([Setting.TIME_TO_LIVE]):
+        for warning in settings.check_may_expire(new, pair.new_name, pair.expiries[0]):
             say(warning)
     # The old table may have its stream only for the follower's sake.
     streams = [Setting.STREAM] if pair.row.state.held_back.stream else []
@@ -55,6 +56,7 @@ def check(
             settings.check_may_write(old, pair.old_table)
         except Refused as refusal:
             raise no_way_back(refusal) from None
+        _check_way_back(old, new, pair, options)
     _check_jobs(old, pair.old_name, say)
     say(f"not carried over: {settings.UNSEEN}")
 
@@ -62,6 +64,17 @@ def check(
 def no_way_back(refusal: Refused) -> CommandFailed:
     """Return the failure for a write that the old side has refused."""
     return CommandFailed(f"the way back must write to the old side, or give --one-way: {refusal}")
+
+
+def _check_way_back(old: Endpoint, new: Endpoint, pair: Pair, options: Options) -> None:
+    """Refuse to follow what the clients write back into a table that more callers can read."""
+    back = Protections(new, old, (pair.new_name, pair.old_name), options.follower.leave_out)
+    gaps = back.gaps(each for each in GUARDS if each is not Setting.TAGS)
+    if gaps := [each for each in gaps if each.obstacle]:
+        raise CommandFailed(
+            f"following back would copy new items to {old.url}, which lacks what the new side has:"
+            f" {', '.join(each.what for each in gaps)}. Give --one-way, or accept that with {flags_for(gaps)}"
+        )
 
 
 def _check_may_watch(stream: Stream) -> None:

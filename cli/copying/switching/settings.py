@@ -63,18 +63,10 @@ def _absent_key(table: Mapping[str, Any]) -> Members:
     return {name: {kind: values[kind]()} for name, kind in keys_of(table).items()}
 
 
-def check_time_to_live(old_attribute: str, attribute: str, new: Endpoint, name: str) -> list[str]:
-    """Show that the new table can get the old one's time to live. Returns warnings."""
-    if attribute and not old_attribute:
-        return [f"time to live by {attribute} is on at the new side only, and stays on"]
-    if attribute not in ("", old_attribute):
-        raise CommandFailed(
-            f"{name} at {new.url} has time to live by {attribute}, and the old table by {old_attribute}"
-        )
-    if attribute == old_attribute:
-        return []
+def check_may_expire(new: Endpoint, name: str, attribute: str) -> list[str]:
+    """Show that a table without time to live can get it. Returns warnings."""
     # Switching off what is off needs the same permission as switching it on, and changes nothing.
-    off = {"Enabled": False, "AttributeName": old_attribute}
+    off = {"Enabled": False, "AttributeName": attribute}
     reason = _call_for_permission(
         new, "UpdateTimeToLive", {"TableName": name, "TimeToLiveSpecification": off}
     )

@@ -16,17 +16,23 @@ from router.access.authentication import console_session_of
 from router.services.console.relay import relay
 from router.services.serving import Handler, Implementation, ServiceCall
 from runtime.cluster.catalog import CatalogUnavailable
+from runtime.encryption.store_keys import is_encrypting
 from runtime.process.relay import CALLS
 
 
 async def _hello(_request: None, call: ServiceCall) -> dict[str, Any]:
-    """Return what a browser must know before it can sign. It needs no signature."""
+    """Return what a browser must know to sign, and `quorate copy` to trust a target. It needs no signature."""
     services = call.services
     if not services.access.mode_known.is_set():
         raise ServiceUnavailableError("The router has not reached the cluster yet.")
     # The clock of `quorate local` can be ahead of its machine's.
     skipped_s = round(services.wall_clock() - call.context.signed_request(b"").received_at)
-    return {"region": services.region, "mode": services.access.mode.value, "skipped_s": skipped_s}
+    return {
+        "region": services.region,
+        "mode": services.access.mode.value,
+        "skipped_s": skipped_s,
+        "encrypts": is_encrypting(services.catalog.view),
+    }
 
 
 async def _sign_in(_request: None, call: ServiceCall) -> dict[str, Any]:

@@ -239,6 +239,55 @@ def test_a_server_that_checks_nobody_gets_items_only_with_its_flag(sides):
     )
 
 
+@both_ways
+def test_a_server_that_encrypts_nothing_gets_items_only_with_its_flag(sides, way):
+    sides.create()
+    words = ["copy", "--leave-out=authentication"] + ["--follow", "--enable-stream", "--plan"] * (
+        way == "follow"
+    )
+    assert sides.run(*words, to=sides.bare) == 1
+    assert sides.err.endswith("give --leave-out encryption\n")
+    assert sides.bare.client().list_tables()["TableNames"] == []
+    assert sides.run(*words, "--leave-out=encryption", to=sides.bare) == 0
+
+
+def expire_by(client, attribute):
+    wish = {"Enabled": True, "AttributeName": attribute}
+    client.update_time_to_live(TableName="orders", TimeToLiveSpecification=wish)
+
+
+@both_ways
+def test_a_target_that_would_let_the_items_expire_is_refused(sides, way):
+    sides.create()
+    sides.create(sides.new)
+    expire_by(sides.target, "created")
+    assert (sides.copy(way, "--into-existing"), sides.items()) == (1, [])
+    assert "time to live deletes by created" in sides.err
+    assert sides.copy(way, "--into-existing", "--leave-out=time-to-live") == 0
+
+
+def test_the_sources_time_to_live_is_kept_from_items_that_only_the_target_has(sides):
+    sides.create()
+    expire_by(sides.source, "until")
+    sides.create(sides.new)
+    sides.target.put_item(TableName="orders", Item={"pk": {"S": "own"}})
+    assert sides.run("copy", "--into-existing") == 1
+    assert "not copied: time to live by until" in sides.out
+    shown = sides.target.describe_time_to_live(TableName="orders")["TimeToLiveDescription"]
+    assert shown["TimeToLiveStatus"] == "DISABLED"
+
+
+def test_new_items_are_not_followed_back_to_where_a_denied_user_reads_them(sides):
+    arn = sides.create()["TableArn"]
+    assert sides.load() == 0
+    sides.target.put_resource_policy(ResourceArn=arn, Policy=denying("eve", arn))
+    assert sides.run("switch", "--dry-run") == 1
+    assert sides.err.endswith("Give --one-way, or accept that with --leave-out policies\n")
+    assert [
+        sides.run("switch", "--dry-run", each) for each in ("--one-way", "--leave-out=policies")
+    ] == [0, 0]
+
+
 def test_recovery_that_the_target_refuses_changes_the_exit_code_and_stops_a_switch(sides):
     sides.create(DeletionProtectionEnabled=True)
     sides.keep_history(7)

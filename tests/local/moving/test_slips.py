@@ -172,6 +172,18 @@ def test_exports_that_are_applied_again_undo_no_write_of_a_client(sides, tmp_pat
     assert (run(), len(values())) == (0, 4)
 
 
+def test_exports_are_not_applied_to_the_exported_table(sides, tmp_path, capsys):
+    table = sides.old.client().describe_table(TableName="orders")["Table"]
+    summary = write_export(tmp_path, (1, 2), [change(1, "older")]) / "manifest-summary.json"
+    summary.with_suffix(".md5").unlink()
+    summary.write_text(json.dumps(json.loads(summary.read_text()) | {"tableId": table["TableId"]}))
+    assert [apply(each, tmp_path, "--unfiltered") for each in (sides.old, sides.new)] == [1, 0]
+    assert ("the exported table itself" in capsys.readouterr().err, sides.counts()) == (
+        True,
+        [30, 1],
+    )
+
+
 def test_a_stored_note_of_exports_is_read_and_a_newer_one_is_refused(sides, tmp_path, capsys):
     name = write_export(tmp_path, (1, 2), [change(1, "exported")]).name
     assert apply(sides.new, tmp_path, "--unfiltered", "--dry-run") == 0
@@ -207,6 +219,15 @@ def test_an_export_that_may_lack_changes_shows_in_the_exit_code(sides, tmp_path,
         summary.unlink()
     assert apply(sides.new, tmp_path, "--unfiltered") == 4
     assert doubt in capsys.readouterr().err
+
+
+def test_unfiltered_does_not_overrule_a_manifest_that_tells_of_a_filter(sides, tmp_path):
+    client, whole = sides.new.client(), item_of(1) | {"pk": {"S": "a"}}
+    client.put_item(TableName="orders", Item=whole)
+    summary = write_export(tmp_path, (1, 2), [change(1, "new")]) / "manifest-summary.json"
+    summary.with_suffix(".md5").unlink()
+    summary.write_text(json.dumps(json.loads(summary.read_text()) | {"hasFilter": True}))
+    assert (apply(sides.new, tmp_path, "--unfiltered"), items(client, "orders")) == (1, [whole])
 
 
 def test_a_time_without_a_zone_is_refused_where_the_zone_is_not_utc(sides, monkeypatch, request):

@@ -128,10 +128,10 @@ def test_a_source_that_lacks_a_part_of_the_api_is_named(change, text):
 
 def test_a_plan_writes_nothing_and_warns_of_what_the_target_has_on():
     move, out = Move(speed=0, view=None), io.StringIO()
-    move.target.create_table(NAME).time_to_live = "until"
+    move.table.time_to_live = move.target.create_table(NAME).time_to_live = "until"
     sides, options = (move.source.endpoint(), move.target.endpoint()), Options(enable_stream=True)
     assert follow(*sides, [(NAME, NAME)], options, out, out, is_plan_only=True) == 0
-    for text in ("has time to live on", "the target has a stream", "will switch on the stream"):
+    for text in ("the target has a stream", "will switch on the stream"):
         assert text in out.getvalue()
     assert not [each for each in move.source.calls + move.target.calls if each.is_write]
 

@@ -243,7 +243,7 @@ def test_another_time_to_live_at_the_new_side_is_refused():
         stage.new.tables["orders"].time_to_live = "other"
         run = stage.switch()
         assert (run.code, stage.application.events) == (1, [])
-        assert "has time to live by other, and the old table by until" in run.text
+        assert "the target's time to live deletes by other" in run.text
 
 
 def test_one_way_writes_nothing_to_the_old_side_and_adds_no_stream():
