@@ -31,7 +31,7 @@ from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
 from cli.client.tables import has_items
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import check_parameters, read_seed
-from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX
+from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX, check_target
 from cli.seeding.seed import Note
 from cli.seeding.templates.inputs import Inputs, parameters_of
 from runtime.settings.general import ACCOUNT_ID
@@ -57,6 +57,7 @@ def run_apply(
     say = partial(_print, err if flags.json else out)
     run, code, failure = None, 1, None
     try:
+        check_target(flags)
         if flags.endpoint_url == AWS:
             raise CommandFailed(_NOT_AT_AWS)
         if flags.stack == "" or (not flags.stack and environment.get("QUORATE_STACK") == ""):

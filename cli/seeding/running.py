@@ -52,6 +52,7 @@ def run_seed(
         return seed, _protect(seed, inputs, flags.leave_out)
 
     try:
+        check_target(flags)
         if flags.dry_run:
             region = flags.region or region_of(environment) or REGION.default
             seed, protections = read(region, ACCOUNT_ID.default, lambda _: True)
@@ -76,6 +77,14 @@ def run_seed(
         tell(err, "done, except for what is named above")
         return EXIT_INCOMPLETE
     return 0
+
+
+def check_target(flags: argparse.Namespace) -> None:
+    """Refuse an empty URL, as a shell makes it of a variable that is not set. It would mean the local cluster."""
+    if flags.endpoint_url == "":
+        raise CommandFailed(
+            "the URL of --to, or of its variable, is empty: give one, or leave it out"
+        )
 
 
 def _protect(seed: Seed, inputs: Inputs, waived: Sequence[str]) -> _Protections:

@@ -143,6 +143,10 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     """Parse arguments and variables; `regions` then names at least one. Exits with status 2 on wrong usage."""
     parser = build_parser()
     flags: argparse.Namespace = parser.parse_args(argv)
+    if flags.data_dir is None and any(each.partition("=")[0] == "--data-dir" for each in argv):
+        parser.error(
+            "argument --data-dir: it is empty, so nothing would be kept: name a folder, or leave it out"
+        )
     flags.urls = {}  # by region, once it listens
     flags.host = flags.host.strip("[]")
     flags.seed = list(filter(None, flags.seed or ()))

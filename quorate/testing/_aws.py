@@ -4,7 +4,7 @@ import importlib
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import cache, wraps
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -131,9 +131,11 @@ def _fence_botocore() -> None:
     last step before the network, which doubles such as moto and `Stubber` never reach.
     """
     for module, name in _SENDERS:
-        with suppress(ImportError):
+        try:
             sender = getattr(importlib.import_module(module), name)
-            sender._send = _asking_first(sender._send)
+        except Exception:  # noqa: BLE001 - it is missing, or does not fit this botocore; then it sends nothing
+            continue
+        sender._send = _asking_first(sender._send)
 
 
 def _asking_first(send: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:

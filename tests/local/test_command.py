@@ -77,6 +77,7 @@ def test_it_listens_beyond_loopback_only_when_told_to():
     [
         ("--http-port=65535 --regions=us-east-1,eu-west-1", "ports end at 65535"),
         ("--http-port=9000 --grpc-port=9001 --regions=us-east-1,eu-west-1", "overlap"),
+        ("--data-dir=", "nothing would be kept"),
         ("--region=a/b --data-dir=data", "no name of a region"),
     ],
 )

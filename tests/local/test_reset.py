@@ -14,7 +14,7 @@ from tests.local.database import HERE, INDEX, STREAM, THERE, Refused, on_loop, s
 
 @pytest.fixture(params=["memory", "disk"])
 def place(request, tmp_path):
-    return f"--data-dir={tmp_path if request.param == 'disk' else ''}"
+    return f"--data-dir={tmp_path}" if request.param == "disk" else "--host=127.0.0.1"
 
 
 @on_loop

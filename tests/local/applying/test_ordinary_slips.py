@@ -302,8 +302,13 @@ def test_the_local_cluster_is_not_taken_for_another(
     monkeypatch.setattr(
         choosing, "read_cluster_file", lambda _: ClusterFile(db.endpoint, "", 1, [admin])
     )
-    monkeypatch.setenv("QUORATE_ADMIN", db.endpoint.removeprefix("http://"))
     command = [*command, str(write(tmp_path / "t.json", template()))]
+    assert (main([*command, "--to="]), names(client)) == (1, [])
+    with monkeypatch.context() as patch:
+        patch.setenv("QUORATE_TO", "")
+        assert (main(command), names(client)) == (1, [])
+    assert capsys.readouterr().err.count("is empty: give one") == 2
+    monkeypatch.setenv("QUORATE_ADMIN", db.endpoint.removeprefix("http://"))
     assert (main(command), names(client)) == (1, [])
     assert "give --endpoint-url URL too" in capsys.readouterr().err
     write(
