@@ -26,6 +26,7 @@ from runtime.process.key_files import (
     new_master_key,
     write_private,
 )
+from runtime.process.privacy import keep_from_git
 from runtime.settings.flags import FlagParser, seconds, typed_only, whole_seconds
 
 TOKEN_LIFE_S_MAX = 3600
@@ -223,6 +224,7 @@ def _new_root_key(flags: argparse.Namespace) -> int:
     try:
         if not write_private(flags.file, key.as_file()):
             raise BadKey(f"{flags.file} exists already")
+        keep_from_git(flags.file)
     except OSError as error:
         raise BadKey(f"{flags.file}: {error.strerror}") from None
     print(f"quorate: wrote the key {key.key_id} to {flags.file}")

@@ -27,9 +27,17 @@ def remove_master_key(flags: argparse.Namespace, out: TextIO, err: TextIO) -> in
     admin = _admin_of(flags)
     if admin is not None:
         _demand_proof(admin, ids, flags, err)
+    elif any(flags.file.resolve().parent.glob("*/node.json")):
+        demand_consent(
+            f"{flags.file} lies beside data that may need the key, and `quorate local` cannot be asked",
+            "--without-proof",
+            err,
+            is_given=flags.without_proof,
+        )
     retired = retire_master_key(flags.file, flags.key_id, _id_of)
+    unasked = "; no cluster was found to ask" * (admin is None)
     print(
-        f"quorate: moved the master key {flags.key_id} from {flags.file} to {retired}",
+        f"quorate: moved the master key {flags.key_id} from {flags.file} to {retired}{unasked}",
         file=out,
     )
     return 0

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from runtime import system
+from runtime.process.privacy import keep_from_git
 
 MASTER_KEY_LENGTH_MIN: Final = 32
 KEY_FILE_BYTES_MAX: Final = 1 << 20
@@ -88,6 +89,7 @@ def append_master_key(path: Path, key: str) -> None:
                 file.write(f"{key}\n" if text.endswith("\n") else f"\n{key}\n")
                 file.flush()
                 system.sync_file(file.fileno())
+        keep_from_git(path)
     except OSError as error:
         raise BadKey(f"{path}: {error.strerror}") from None
 
@@ -124,6 +126,7 @@ def retire_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> P
     }
     for file, lines in contents.items():
         try:
+            keep_from_git(file)
             write_private(
                 file, "".join(f"{key}\n" for key in lines), replace=True, like=path.stat()
             )

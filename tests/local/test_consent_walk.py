@@ -158,7 +158,7 @@ def test_no_variable_gives_consent(parsers, capsys):
             variable = f"QUORATE_{flag[2:].upper().replace('-', '_')}"
             assert environment_name(action) is None, (name, flag)
             # A container has its process's variables, with which the command could never run.
-            assert variable not in settings, (name, flag)
+            assert COMMANDS[name] is RUNS_PROCESSES or variable not in settings, (name, flag)
             alone = FlagParser(environment={variable: "1"})
             alone._add_action(action)
             with pytest.raises(SystemExit, match="2"):

@@ -14,6 +14,7 @@ from cli.local.copied import PLACE_FILE
 from cli.main import main as command
 from datamodel.catalog.rows import FIRST_USER_GROUP
 from runtime.process.leveldb_binding import plyvel
+from runtime.process.privacy import IGNORE_FILE
 from storagenode.encryption.inventory import FILES, KEY_KINDS
 from storagenode.engines.engine import DATA, EXPIRY, FEED, group_of_key
 from tests.cluster.harness import ROOT, running_cluster, scrub, wait_until
@@ -128,7 +129,7 @@ def test_with_yes_nothing_is_trimmed_expired_or_archived(stopped, data, disks_le
 def test_every_file_and_key_of_a_recovered_node_is_in_the_inventory(stopped, data):
     shutil.rmtree(data / NODES[1])
     assert recover_two_days_later(stopped, data, *CONSENT)[0] == 0
-    assert {entry.name for entry in (data / NODES[0]).iterdir()} <= FILES.keys()
+    assert {entry.name for entry in (data / NODES[0]).iterdir()} <= {*FILES, IGNORE_FILE}
     assert {key[:1] for key in records_of(data / NODES[0])} <= KEY_KINDS.keys()
 
 

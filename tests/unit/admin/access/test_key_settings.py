@@ -104,8 +104,8 @@ def test_a_master_key_of_no_cluster_is_retired_and_the_newest_never(tmp_path, ca
     path.chmod(0o640)
     link.symlink_to(path)
 
-    def remove(key_id):
-        return cli.main(["auth", "remove-master-key", str(link), key_id])
+    def remove(key_id, *flags):
+        return cli.main(["auth", "remove-master-key", str(link), key_id, *flags])
 
     assert [remove(each) for each in (ids[1], ids[1], ids[2], keys[0])] == [0, 1, 1, 1]
     assert MasterKeyFile(path).keys() == [keys[0], keys[2]]
@@ -113,10 +113,27 @@ def test_a_master_key_of_no_cluster_is_retired_and_the_newest_never(tmp_path, ca
     said = capsys.readouterr().err
     assert f"only {ids[0]}, {ids[2]}" in said
     assert keys[0] not in said
-    assert remove(ids[0]) == 0
+    (tmp_path / "local-us-east-1").mkdir()
+    (tmp_path / "local-us-east-1" / "node.json").touch()
+    assert (remove(ids[0]), remove(ids[0], "--without-proof")) == (1, 0)
     retired = tmp_path / "master.key.retired"
     assert retired.read_text().split() == [keys[1], keys[0]]
     assert retired.stat().st_mode & 0o777 == 0o640
+
+
+def test_git_stages_no_key_that_a_command_writes(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / ".git").mkdir()
+    for words in (
+        "new-master-key master.key",
+        "new-master-key master.key",
+        "new-root-key root.key",
+    ):
+        assert cli.main(["auth", *words.split()]) == 0
+    old = MasterKey.from_text(MasterKeyFile(tmp_path / "master.key").keys()[0]).key_id
+    assert cli.main(["auth", "remove-master-key", "master.key", old]) == 0
+    ignored = (tmp_path / ".gitignore").read_text().split()
+    assert sorted(ignored) == ["/master.key", "/master.key.retired", "/root.key"]
 
 
 def test_where_commands_find_their_key(tmp_path):
