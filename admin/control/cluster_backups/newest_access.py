@@ -41,15 +41,20 @@ def with_keys(copy: CatalogCopy, copies: Sequence[KmsKey]) -> CatalogCopy:
     return replace(copy, kms=replace(copy.kms, keys=tuple(keys.values())))
 
 
-def lacking(
-    access: AccessCopy, copy: CatalogCopy, sources: Sequence[Source], named: Sequence[Omission]
+def lacking_tables(
+    access: AccessCopy, sources: Sequence[Source], named: Sequence[Omission], until_ms: int
 ) -> Iterator[Omission]:
-    """Yield what the cluster last had, and a restore of `sources` and `copy` lacks. `named` is known already."""
+    """Yield the tables that are neither among `sources` nor `named`, and not younger than `until_ms` unless 0."""
     uuids = {each.table.uuid for each in sources}
     names = {each.name for each in named if each.kind == TABLE and not each.is_accepted}
     for table in access.tables:
-        if table.has_items and table.uuid not in uuids and table.name not in names:
+        is_wanted = table.has_items and not 0 < until_ms < table.created_ms
+        if is_wanted and table.uuid not in uuids and table.name not in names:
             yield Omission(TABLE, table.name, NOT_IN_STORE)
+
+
+def lacking_others(access: AccessCopy, copy: CatalogCopy) -> Iterator[Omission]:
+    """Yield all but tables that the cluster last had, and `copy` lacks."""
     saved = set(service_names([*parsed_rows(copy.rows).rows, *copy.alarms]))
     yield from (Omission(*each, NOT_IN_BACKUP) for each in access.services if each not in saved)
     present = {key.key_id for key in copy.kms.keys}

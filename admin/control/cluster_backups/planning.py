@@ -22,7 +22,13 @@ from admin.control.cluster_backups.holdings import (
     parts_of_copy,
 )
 from admin.control.cluster_backups.kms_keys import read_key_copies, read_restorable_copy
-from admin.control.cluster_backups.newest_access import empty_copy, lacking, with_access, with_keys
+from admin.control.cluster_backups.newest_access import (
+    empty_copy,
+    lacking_others,
+    lacking_tables,
+    with_access,
+    with_keys,
+)
 from admin.control.cluster_backups.protection import check_protection, is_in_use
 from admin.control.cluster_backups.stored import (
     AccessCopy,
@@ -216,8 +222,14 @@ class Planner:
         assert origin.copy is not None
         if not (sources or whole or origin.is_latest or origin.copy.kms.keys):
             raise Refused(f"the store has nothing that can be restored of {what}")
-        if origin.access is not None and origin.is_latest and not holdings.is_own:
-            remarks.omissions += lacking(origin.access, origin.copy, sources, remarks.omissions)
+        if (access := origin.access) is None:
+            remarks.notes.append(
+                "Tables that had neither recovery on nor a backup are not in the store, and cannot be named here."
+            )
+        elif not holdings.is_own:
+            remarks.omissions += lacking_tables(access, sources, remarks.omissions, request.at_ms)
+            if origin.is_latest:
+                remarks.omissions += lacking_others(access, origin.copy)
         return what, origin, sources
 
     async def _newest_origin(

@@ -1,9 +1,11 @@
 """A restore revives nothing that was deleted on purpose, and gives no table less protection than it had."""
 
 import json
+from pathlib import Path
 
 import pytest
 
+from admin.control.cluster_backups.access_copy import read_access_copy
 from admin.control.cluster_backups.newest_access import NOT_IN_BACKUP, NOT_IN_STORE
 from admin.control.cluster_backups.targets import MAY_BE_DELETED
 from datamodel.catalog.alarms.rows import AlarmRow
@@ -16,6 +18,7 @@ from runtime.archive.formats import access_key, kms_copy_key
 from runtime.cluster.catalog import remove
 from tests.conformance.tables import create_request
 from tests.local.backups.operators import ACCOUNT, missing, operated, table_names
+from tests.local.backups.test_archives import take_away
 from tests.local.backups.test_cluster_backups import (
     ALICE,
     ALICES_KEY,
@@ -128,6 +131,7 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
     async with operated(tmp_path, *KEY) as old:
         await furnish(old)
         await old.done("backup", "nightly")
+        await old.call("CreateTable", **create_request("unsaved", "S"))
         before = await archived_up_to_now(old, old.admin.catalog.view.tables["orders"].table_id)
         await revoke(old)
         await old.identities.change(add_bob)
@@ -135,7 +139,7 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
         key = await new_key(old)
         await old.call("KMS.CreateAlias", AliasName="alias/late", TargetKeyId=key)
         blob = (await old.call("KMS.Encrypt", KeyId=key, Plaintext="c2VjcmV0"))["CiphertextBlob"]
-        await old.call("CreateTable", **create_request("unsaved", "S"))
+        await old.call("CreateTable", **create_request("younger", "S"))
         await old.call("CloudWatch.PutCompositeAlarm", AlarmName="late", AlarmRule="TRUE")
         await old.until(lambda view: "late" in view.rows(AlarmRow))
         await old.admin.reconcile_now()
@@ -146,14 +150,16 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
     async with operated(tmp_path, *KEY) as new:
         ran = await new.quorate("restore", "--from", old.home, "--latest", "--json")
         lacked = {(e["name"], e["reason"]) for e in json.loads(ran.out)["omissions"]}
-        assert (ran.code, lacked) == (1, {("unsaved", NOT_IN_STORE), ("late", NOT_IN_BACKUP)})
+        tables = {("unsaved", NOT_IN_STORE), ("younger", NOT_IN_STORE)}
+        assert (ran.code, lacked) == (1, {*tables, ("late", NOT_IN_BACKUP)})
         assert (has_key(new), await policy_of(new, "orders")) == (False, policy)
         assert new.identities.find(BOBS_KEY.id, None, 0).secret == "his secret"
         opened = await new.call("KMS.Decrypt", KeyId="alias/late", CiphertextBlob=blob)
         assert opened["Plaintext"] == "c2VjcmV0"
 
     async with operated(tmp_path, *KEY) as earlier:
-        await earlier.done("restore", "--from", old.home, "--time", before)
+        ran = await earlier.quorate("restore", "--from", old.home, "--time", before, "--json")
+        assert (ran.code, missing(json.loads(ran.out))) == (1, [("table", "unsaved")])
         assert (has_key(earlier), has_key(earlier, BOBS_KEY)) == (False, False)
         assert await policy_of(earlier, "orders") == deny_scans("orders")
         await earlier.call("KMS.Decrypt", CiphertextBlob=blob)
@@ -164,6 +170,30 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
         ran = await new.quorate("backups", "verify", "nightly")
         assert (ran.code, "access is damaged" in ran.out) == (1, True)
         await new.done("restore", "nightly", "--accept-loss")
+
+
+@on_loop
+async def test_the_store_gets_a_revocation_that_it_has_missed_and_a_copy_that_it_has_lost(
+    tmp_path, monkeypatch, caplog
+):
+    async with operated(tmp_path, *KEY) as cluster:
+        store = cluster.admin.api.cluster_backups.context.store
+
+        async def stored_keys():
+            await cluster.admin.reconcile_now()
+            return [key.id for key in (await read_access_copy(store, cluster.home)).identities.keys]
+
+        await furnish(cluster)
+        assert await stored_keys() == [ALICES_KEY.id]
+        with monkeypatch.context() as patch:
+            take_away(patch, cluster.database.archive_store, "put")
+            await revoke(cluster)
+            assert await stored_keys() == [ALICES_KEY.id]
+            assert "cannot copy users and policies to the backup store" in caplog.messages
+        assert await stored_keys() == []
+        for mishap in damage, Path.unlink:
+            mishap(tmp_path / access_key(cluster.home))
+            assert await stored_keys() == []
 
 
 @on_loop
