@@ -59,21 +59,6 @@ OLDEST_RELEASES = {
 }
 """The oldest release that reads each version."""
 NEEDS_RELEASE = "needs_release"
-ENTRIES = (
-    *(
-        "lock",
-        "engine*",
-        "log",
-        "snapshots",
-        "damaged*",
-        "crash*",
-        "keys",
-        "keys.*",
-        f"{NEEDS_RELEASE}*",
-    ),
-    *(f"{name}.json*" for name in ("node", "peers", "start", "watermarks")),
-)
-"""Patterns for the names of all that a node keeps in its directory."""
 ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
 DAMAGE_NOTE = "damaged"

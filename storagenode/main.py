@@ -54,7 +54,6 @@ from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
 from storagenode.crashes import watching_for_crashes
 from storagenode.data_directory import (
-    ENTRIES,
     DamagedDirectory,
     DataDirectory,
     DirectoryInUse,
@@ -65,6 +64,7 @@ from storagenode.data_directory import (
     set_aside,
 )
 from storagenode.encryption.disk_keys import MasterKeyMissing
+from storagenode.encryption.inventory import ENTRIES
 from storagenode.engines.cold_reads.threads import ThreadPools
 from storagenode.engines.engine import EngineDamage, EngineFailure
 from storagenode.engines.opening import OPEN_FILES_PER_MB, open_engine

@@ -62,8 +62,11 @@ FILES: Final = {
     "damaged": Stored(Protection.PLAIN, "why the disk is set aside"),
     "crash": Stored(Protection.PLAIN, "the names of functions, without their arguments"),
     "lock": Stored(Protection.PLAIN, "nothing"),
+    ".gitignore": Stored(Protection.PLAIN, "the names that git leaves out"),
 }
 """The entries of a data directory. A file is written as `NAME.new` first. `damaged-N` has the same entries."""
+ENTRIES: Final = (*FILES, *(f"{name}.new" for name in FILES), "damaged-*")
+"""Patterns for the names of all that a node keeps in its directory."""
 
 
 def kinds_with(*protections: Protection) -> bytes:

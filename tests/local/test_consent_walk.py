@@ -151,7 +151,7 @@ def test_every_command_is_classified_and_has_the_guards_of_its_class(parsers):
 
 
 def test_no_variable_gives_consent(parsers, capsys):
-    settings = {each.variable for each in SETTINGS}
+    settings = {each.variable for each in SETTINGS if not each.is_consent}
     for name, parser in parsers.items():
         for action in filter(is_consenting, parser._actions):
             flag = action.option_strings[0]

@@ -8,6 +8,7 @@ import pytest
 
 from datamodel.errors import Corruption
 from runtime.access.secret_cipher import MasterKey
+from runtime.process.privacy import IGNORE_FILE
 from storagenode import crashes, data_directory
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
@@ -40,7 +41,7 @@ def names_in(module):
 
 
 def test_every_entry_of_a_data_directory_is_declared():
-    assert {*names_in(data_directory), *names_in(crashes)} == FILES.keys()
+    assert {*names_in(data_directory), *names_in(crashes), IGNORE_FILE} == FILES.keys()
 
 
 @pytest.mark.parametrize("kind", KEY_KINDS)
