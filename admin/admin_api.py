@@ -44,6 +44,7 @@ from admin.control.scrubs.replicas import scrub_partitions
 from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.status.cluster_status import cluster_status
 from admin.control.status.hot_partitions import hot_partitions
+from admin.control.store_identity.replacing import StoreReplacement
 from admin.control.strong_tables.replacing import replace_region
 from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import Backfill, fetch_backfills
@@ -53,6 +54,7 @@ from admin.triggers.composition import TriggersFeature
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.signatures.verification import SKEW_S_MAX
 from proto import admin_pb2, admin_pb2_grpc, control_pb2
+from runtime.archive.identity import noted_store
 from runtime.audit.table import TrailTable
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
@@ -105,6 +107,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         inspect: Callable[..., Inspection] | None = None,
         preferred_zone: str = "",
         deletion_pause_s: Callable[[], float] = float,
+        store_replacement: StoreReplacement | None = None,
     ) -> None:
         """Create the service.
 
@@ -121,6 +124,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self.past = past
         self.slow_requests = slow_requests
         self.inspect = inspect
+        self._store_replacement = store_replacement
         self._replicas = replicas
         self._stretch = stretch
         self._domain = domain
@@ -149,6 +153,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
             fetch_backfills(self._client, view, request.table_name),
         )
         status = await self._status(view, reports, request.table_name, backfills)
+        status.store_trouble = noted_store(view).trouble
         status.troubled_archives.extend(troubled_archives(view, self._now_ms()))
         status.failed_verifications.extend(failed_verifications(view)[:STATUS_FAILURES_MAX])
         if isfinite(pause_s := self._deletion_pause_s()):
@@ -441,6 +446,13 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         """Say how far disks and backups are encrypted, and on request what needs each key."""
         assert self.encryption is not None
         return await self.encryption.describe(request)
+
+    async def ReplaceBackupStore(  # noqa: N802
+        self, request: admin_pb2.ReplaceBackupStoreRequest, context: Any
+    ) -> admin_pb2.ReplaceBackupStoreResponse:
+        """Make this admin's store the cluster's."""
+        assert self._store_replacement is not None, "every admin process has one"
+        return await self._store_replacement.replace(request, context)
 
     async def ChangeEncryption(  # noqa: N802
         self, request: admin_pb2.ChangeEncryptionRequest, context: Any

@@ -37,6 +37,8 @@ from admin.control.regions.composition import RegionsFeature
 from admin.control.scaling.composition import ScalingFeature
 from admin.control.splits.choice import SplitLimits
 from admin.control.splits.composition import SplitsFeature
+from admin.control.store_identity.keeper import StoreIdentity
+from admin.control.store_identity.replacing import StoreReplacement
 from admin.control.strong_tables.composition import StrongTablesFeature
 from admin.control.tables.composition import TablesFeature
 from admin.control.watching.advice.service import Advisor
@@ -237,6 +239,8 @@ class Admin:
         self.secret_cipher, self.keyring_watch = access.secret_cipher, access.keyring_watch
         self.auth_mode, self.gate = access.auth_mode, access.gate
         self.access, self._root_keys = access.keeper, access.root_keys
+        self._store_identity = store_identity = StoreIdentity(context)
+        context = store_identity.context
         self.encryption = encryption = EncryptionFeature(
             context,
             access.secret_cipher,
@@ -304,6 +308,7 @@ class Admin:
             StrongTablesFeature(
                 context, tables, options.stretch_regions, is_one_process=options.is_one_process
             ),
+            store_identity,
             self.backups,
             self._cluster_backups,
             RecoveryJobs(context, tables.partitions, self.backups.reconciler.begin_anew),
@@ -345,6 +350,9 @@ class Admin:
             stretch=self.stretch,
             preferred_zone=options.preferred_zone,
             deletion_pause_s=self.clock.deletion_pause_s,
+            store_replacement=StoreReplacement(
+                self.catalog, self._store_identity.keeper, self._cluster_backups.backups
+            ),
         )
 
     def _past_reads(self, options: Options, platform: Platform) -> PastReads:

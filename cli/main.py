@@ -99,6 +99,7 @@ _BY_TASK: dict[str, dict[str, _Adder]] = {
         "backup": _from("backups.parser", "add_backups"),
         "restore": _from("backups.parser", "add_backups"),
         "backups": _from("backups.parser", "add_backups"),
+        "replace-store": _from("operating.replace_store", "add_replace_store"),
         "scrub": _from("operating.parser", "add_scrub"),
         "recover": _from("operating.parser", "add_recover"),
         "new-identity": _listed(

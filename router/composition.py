@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Coroutine, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -37,6 +37,7 @@ from runtime.access.identities import Identities
 from runtime.access.keyring_watch import KeyringWatch
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import SecretCipher
+from runtime.archive.identity import for_reader
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.audit.trail import Trail
 from runtime.cluster.catalog import CatalogClient
@@ -50,6 +51,7 @@ from runtime.objects.store import ObjectStore
 from runtime.process.access import AccessOptions, may_be_ready
 from runtime.process.admin_line import AdminLine
 from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
+from runtime.process.stores import new_sightings
 from runtime.settings import general as settings
 from runtime.settings.access import AUTH_REFRESH, OIDC_ISSUERS
 from runtime.settings.audit import AUDIT_ITEMS
@@ -276,7 +278,11 @@ class Router:
         self, options: Options, platform: Platform, table_keys: TableKeys
     ) -> ObjectStore | None:
         """Return the backup store, behind encryption with the cluster's keys; None if there is no store."""
-        view = self.catalog.view
+        view, given = self.catalog.view, platform.archive_store
+        if given is None:
+            return None
+        guarded = for_reader(given, platform.archive_place, view, new_sightings(platform))
+        platform = replace(platform, archive_store=guarded)
         forgery_check = ForgeryCheck(
             view, lambda: self.client.cluster_id, platform.now, options.trusted_home
         )

@@ -13,6 +13,7 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     alarms/            CloudWatch alarms
     backups/           archives, backups, restores, exports and imports of tables
     cluster_backups/   backups and restores of the whole cluster
+    store_identity/    tells the backup store from any other
     access/            the root key, key rotation, and checks of the admin's callers
     encryption/        the keys of disks, tables and backups
     recovery/          repairs what depends on a table after `quorate recover`

@@ -8,4 +8,5 @@ drain.py       `quorate drain`, `undrain` and `decommission`
 balancing.py   `quorate balancing`
 wholeness.py   `quorate wait`
 scrub.py       `quorate scrub`
+replace_store.py  `quorate replace-store`, with its flags
 """

@@ -232,6 +232,8 @@ def _headlines(
         yield describe_mode(status.access)
     if status.HasField("encryption"):
         yield from describe_encryption(status.encryption)
+    if status.store_trouble:
+        yield f"the backup store is AWAY: {status.store_trouble}"
     yield from map(describe_trouble, status.troubled_archives)
     yield from map(describe_failure, status.failed_verifications)
     if status.HasField("stretch"):

@@ -19,7 +19,7 @@ from runtime.objects.buckets import MemoryBuckets
 from runtime.objects.directory import DirectoryStore
 from runtime.objects.memory import MemoryStore
 from runtime.process.platform import Platform
-from runtime.process.stores import open_buckets, open_store, prepare_places
+from runtime.process.stores import open_buckets, open_store, place_of, prepare_places
 from runtime.process.waiting import until
 from runtime.settings.setting import STORAGE
 
@@ -76,6 +76,7 @@ class Instance:
             grpc_server=grpc.server,
             open_channel=grpc.open_channel,
             archive_store=self.archive_store,
+            archive_place=place_of(store),
             buckets=self.buckets,
         )
         self.regions = {name: Region(name, flags, platform) for name in flags.regions}
@@ -99,7 +100,7 @@ class Instance:
     async def start(self) -> None:
         """Start all clusters. If one fails, stop those that have started."""
         self.skipped_s = max(map(data_folder.load_clock, self.folders), default=0.0)
-        prepare_places(self._places, os.environ)
+        prepare_places(*self._places, os.environ)
         async with AsyncExitStack() as stack:
             for cluster in self.clusters.values():
                 await cluster.start(stack)

@@ -25,6 +25,7 @@ from runtime.objects.keys import check_key, folder_of
 from runtime.objects.store import (
     Listed,
     NoSuchBucket,
+    NoSuchFolder,
     NoSuchObject,
     ObjectChanged,
     StoreError,
@@ -88,6 +89,17 @@ class DirectoryStore:
         self._is_bucket = is_bucket
         self._closed = closed
         self._swept_s = 0.0
+
+    async def make_folder(self) -> None:
+        """Create the root if it is missing, for this user alone."""
+
+        def make() -> None:
+            missing = [each for each in (self._root, *self._root.parents) if not each.exists()]
+            self._root.mkdir(stat.S_IRWXU, parents=True, exist_ok=True)
+            for folder in missing:
+                _flush_folder(folder.parent)
+
+        await self._call(make)
 
     async def put(self, key: str, data: bytes) -> None:
         """See `ObjectStore`."""
@@ -192,7 +204,7 @@ class DirectoryStore:
             return NoSuchBucket(
                 f"The specified bucket does not exist: make the folder {self._root}"
             )
-        return StoreUnavailable(f"the folder {self._root} does not exist")
+        return NoSuchFolder(f"the folder {self._root} does not exist")
 
     def _path(self, key: str) -> Path:
         """Return where a key lies; the empty one is the root. Raises unless this store may touch that place."""
@@ -298,13 +310,20 @@ class _Draft:
     def __init__(self, root: Path, target: Path) -> None:
         self._root = root
         self._target = target
-        (root / TEMPORARY).mkdir(exist_ok=True)
+        self._mode = _mode_below(root)
+        self._make_folder(root / TEMPORARY)
         descriptor, name = tempfile.mkstemp(dir=root / TEMPORARY)
         self._name: str | None = name
         self.file: BufferedRandom = open(descriptor, "r+b")  # noqa: SIM115 - `close` closes it
         with contextlib.suppress(OSError):  # some file systems have no modes
-            # Whoever may read the store may read its objects.
-            os.chmod(name, root.stat().st_mode & 0o666)
+            os.chmod(name, self._mode & 0o666)
+
+    def _make_folder(self, folder: Path) -> None:
+        with contextlib.suppress(FileExistsError):
+            folder.mkdir(self._mode)
+            if self._mode & stat.S_IRWXG:  # the umask has taken that away
+                with contextlib.suppress(OSError):
+                    folder.chmod(self._mode)
 
     def write(self, data: bytes) -> None:
         """Append to the object."""
@@ -327,8 +346,7 @@ class _Draft:
         for left in reversed(range(RENAME_ATTEMPTS)):
             try:
                 for folder in reversed(folders[:-1]):
-                    with contextlib.suppress(FileExistsError):
-                        folder.mkdir()
+                    self._make_folder(folder)
                 os.replace(self._name, self._target)
                 break
             except FileNotFoundError:
@@ -352,6 +370,12 @@ class _Draft:
         if self._name is not None:
             with contextlib.suppress(OSError):
                 os.unlink(self._name)
+
+
+def _mode_below(root: Path) -> int:
+    """Return the mode of new folders in a store. They are private, unless a group may write to the root."""
+    mode = root.stat().st_mode
+    return stat.S_IRWXU | (mode & (stat.S_IRWXG | stat.S_ISGID) if mode & stat.S_IWGRP else 0)
 
 
 def _etag(found: os.stat_result) -> str:

@@ -17,6 +17,10 @@ class StoreUnavailable(StoreError):
     """The store does not answer, or is full. A write may have taken effect. Trying again may help."""
 
 
+class NoSuchFolder(StoreUnavailable):
+    """The store's own folder does not exist, as when its disk is not mounted."""
+
+
 class StoreRefused(StoreError):
     """The store does not allow it: wrong credentials, missing rights, or a key that it cannot hold."""
 

@@ -93,6 +93,7 @@ class Platform:
         registry: What `/metrics` shows.
         archive_store: Where archives and backups lie, the same for all processes of a cluster; None: nowhere.
         backup_hold: Says why no backup may begin (`runtime.process.backup_hold`); empty if one may.
+        archive_place: Its folder or address, for people; empty if it is in memory.
         buckets: Where exports go and imports come from; None: nowhere.
         tracer: Makes spans; None: nothing is traced.
         on_inspect: Answers questions about the process (`runtime.inspection`); None: it is asked none.
@@ -123,6 +124,7 @@ class Platform:
     registry: CollectorRegistry = REGISTRY
     archive_store: ObjectStore | None = None
     backup_hold: Callable[[], str] = str
+    archive_place: str = ""
     buckets: Buckets | None = None
     tracer: "Tracer | None" = None
     on_inspect: OnInspect | None = None

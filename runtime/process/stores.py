@@ -2,14 +2,17 @@
 
 import argparse
 import logging
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from runtime.objects.buckets import FolderBuckets
 from runtime.objects.directory import DirectoryStore
+from runtime.objects.markers import Sightings
 from runtime.objects.store import Bucket, Buckets, ObjectStore, StoreRefused
+from runtime.process.privacy import private_folder
 from runtime.settings.backups import BUCKETS, NONE, S3, S3_SCHEME, default_places
 
 if TYPE_CHECKING:
@@ -17,6 +20,9 @@ if TYPE_CHECKING:
     from runtime.process.platform import Platform  # commands open stores too, and need no gRPC
 
 log = logging.getLogger(__name__)
+
+S3_TRUST_S: Final = 1.0
+"""How long the sighting of a marker on S3 counts. Each look is a paid request, and no bucket can be unmounted."""
 
 
 def open_store(
@@ -47,35 +53,50 @@ def open_buckets(place: str, archive: str, environment: Mapping[str, str]) -> Bu
     return FolderBuckets(Path(place), Path(archive) if _is_directory(archive) else None)
 
 
-def prepare_places(places: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Create the directories, and check the variables of S3. Failures are only logged: tables need no store."""
-    if any(place == S3 or place.startswith(S3_SCHEME) for place in places):
+def prepare_places(store: str, buckets: str, environment: Mapping[str, str]) -> None:
+    """Check the variables of S3, and create the buckets' directory. Failures are only logged: tables need no store.
+
+    The backup store's directory is made by the admin that gives it an identity. Here it could be on the wrong disk.
+    """
+    if buckets == S3 or store.startswith(S3_SCHEME):
         from runtime.objects.s3_service import read_service
 
         try:
             read_service(environment)
         except StoreRefused as error:
             log.warning("cannot use S3", extra={"reason": str(error)})
-    for place in filter(_is_directory, places):
+    if _is_directory(buckets) and not os.path.exists(buckets):
         try:
-            Path(place).mkdir(parents=True, exist_ok=True)
+            private_folder(Path(buckets), ["*"])  # exports are plain
         except OSError as error:
-            log.warning("cannot make an object store's folder", extra={"reason": str(error)})
+            log.warning("cannot make the folder of the buckets", extra={"reason": str(error)})
+
+
+def place_of(store: str) -> str:
+    """Return a value of `--backup-store` as `Platform.archive_place`, which is the same from any directory."""
+    return os.path.abspath(store) if _is_directory(store) else store
 
 
 def with_stores(
     platform: "Platform", flags: argparse.Namespace, environment: Mapping[str, str]
 ) -> "Platform":
-    """Return the platform with the stores that the flags of a process name, and create their directories."""
+    """Return the platform with the stores that the flags of a process name."""
     buckets = NONE
     if BUCKETS.dest in flags:
         buckets = flags.buckets or default_places(None, environment)[BUCKETS.flag]
-    prepare_places((flags.backup_store, buckets), environment)
+    prepare_places(flags.backup_store, buckets, environment)
     return replace(
         platform,
         archive_store=open_store(flags.backup_store, environment),
+        archive_place=place_of(flags.backup_store),
         buckets=open_buckets(buckets, flags.backup_store, environment),
     )
+
+
+def new_sightings(platform: "Platform") -> Sightings:
+    """Return what looks for markers in a process's backup store."""
+    is_s3 = platform.archive_place.startswith(S3_SCHEME)
+    return Sightings(platform.now, S3_TRUST_S if is_s3 else 0.0)
 
 
 def _bucket_and_prefix(place: str) -> tuple[str, str]:

@@ -12,6 +12,7 @@ from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
 from proto.wire.link import Link
 from proto.wire.region_messages import AskRepair, AskVersions
+from runtime.process.stores import new_sightings
 from storagenode.assembly.core import Core, LazyCluster
 from storagenode.feed.consumers import Consumer
 from storagenode.monitoring.counting import Counting
@@ -215,7 +216,7 @@ class Archive(Feature):
         options, platform = core.options, core.platform
         dependencies = None
         if core.archive_store is not None:
-            uploads = Uploads(core.archive_store, platform.registry)
+            uploads = Uploads(core.archive_store, new_sightings(platform), platform.registry)
             dependencies = ArchiveDependencies(
                 engine=core.engine,
                 uploads=uploads,

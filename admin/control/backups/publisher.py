@@ -303,7 +303,7 @@ class Publisher:
     async def _write_listed(
         self, table: TableDescription, row: ArchiveRow | None, known: _Known
     ) -> None:
-        if row is None or not row.period_days:
+        if row is None or not row.period_days or not row.windows:
             return
         folders = [window.folder for window in row.windows]
         earliest_us = row.windows[0].earliest_us

@@ -17,6 +17,7 @@ from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from proto import admin_pb2
+from runtime.archive.identity import noted_store
 from runtime.cluster.catalog_view import CatalogView
 
 BUSY_SHARE: Final = 0.85
@@ -95,6 +96,8 @@ def _of_strong_tables(
 
 
 def _of_backups(view: CatalogView, now_ms: int) -> Iterator[Finding]:
+    if trouble := noted_store(view).trouble:
+        yield Finding("bad", "The backup store is away", trouble, is_about_backups=True)
     for failed in failed_verifications(view)[:OF_A_KIND_MAX]:
         yield Finding(
             "bad",

@@ -63,15 +63,18 @@ class Examination(Struct, kw_only=True):
     is_catalog_silent: bool = False
 
 
-async def examine_processes(inspection: Inspection) -> Examination:
-    """Ask every process, in steps. One that misses the first step is not waited for again."""
+async def examine_processes(inspection: Inspection, marker: str = "") -> Examination:
+    """Ask every process, in steps. One that misses the first step is not waited for again.
+
+    Each looks for `marker` in its backup store, and tries no store that lacks it.
+    """
     platform, timeout_s = inspection.platform, inspection.timeout_s
     reports = {process: Report(process=process) for process in inspection.processes}
     numbers = {process: number for number, process in enumerate(reports)}
     run = new_run(platform.wall_clock(), platform.random_bytes(8))
 
     async def ask(process: Process, topic: str, kind: type[T], peers: Sequence[str] = ()) -> T:
-        question = json.encode(Question(timeout_s, run, numbers[process], tuple(peers)))
+        question = json.encode(Question(timeout_s, run, numbers[process], tuple(peers), marker))
         answer = await inspection.ask(process, topic, question, timeout_s + ANSWERING_S)
         try:
             return json.decode(answer, type=kind)

@@ -10,6 +10,7 @@ from admin.control.diagnosis.catalog_facts import catalog_facts
 from admin.control.diagnosis.examination import Examination, examine_processes
 from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
 from proto import admin_pb2
+from runtime.archive.identity import noted_store
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.inspection.asking import TIMEOUT_S, Inspection
 
@@ -34,7 +35,7 @@ async def diagnose(
 
     async def examine() -> Examination:
         async with inspection:
-            return await examine_processes(inspection)
+            return await examine_processes(inspection, noted_store(catalog.view).marker)
 
     # Side by side, because a silent node and a silent catalog usually come together, and each takes a timeout.
     examination, is_up_to_date = await asyncio.gather(examine(), _is_up_to_date(catalog, timeout_s))

@@ -1,12 +1,11 @@
-"""Tells the real backup store from an empty mount point or a wrong bucket, by objects that the catalog knows of.
+"""Tells whether the backup store is whole, by objects that the catalog knows of.
 
-A listing of an empty directory finds no object under an old key, and would seem to prove that the key can go. So
-a pass over the store counts only if it has met a *landmark* of everything that the catalog offers for a restore:
-the manifest of each backup, and the first base copy of each *window* (a span of time that point-in-time recovery
-covers).
+A store with the right marker may be an older or partial copy. A listing would then miss objects under an old key,
+and would seem to prove that the key can go. So a pass over the store counts only if it has met a *landmark* of
+everything that the catalog offers for a restore: the manifest of each backup, and the first base copy of each
+*window* (a span of time that point-in-time recovery covers).
 
-A window's sentinel object is no landmark, because the admin writes a missing one again, into whatever store it
-sees.
+A window's sentinel object is no landmark, because the admin writes a missing one again.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -18,7 +17,7 @@ from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.wording import some
 from runtime.archive.formats import home_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
-from runtime.objects.store import ObjectStore, StoreUnavailable
+from runtime.objects.store import NoSuchFolder, ObjectStore, StoreUnavailable
 
 
 class Landmark(NamedTuple):
@@ -88,6 +87,15 @@ def _of_windows(view: CatalogView) -> Iterator[Landmark]:
                 )
 
 
+async def is_shown(store: ObjectStore, mark: Landmark) -> bool:
+    """Ask a store whether it has a landmark. Raises `StoreError`."""
+    try:
+        first = await anext(aiter(store.objects(mark.place)), None)
+    except NoSuchFolder:
+        return False
+    return mark.is_met_by(first and first.key)
+
+
 def unmet(marks: Iterable[Landmark], first_keys: Mapping[str, str]) -> list[Landmark]:
     """Return the landmarks that a pass has not met. `first_keys` is that of its `Lookout`."""
     return [each for each in marks if not each.is_met_by(first_keys.get(each.place))]
@@ -119,8 +127,7 @@ class Lookout:
     async def require(self, marks: Iterable[Landmark]) -> None:
         """Ask the store for these landmarks, and raise `StoreLacks` at the first one that it lacks."""
         for mark in marks:
-            first = await anext(aiter(self._store.objects(mark.place)), None)
-            if not mark.is_met_by(first and first.key) and mark in self._current():
+            if not await is_shown(self._store, mark) and mark in self._current():
                 raise StoreLacks([mark])
 
     async def check_is_there(self) -> None:

@@ -25,7 +25,7 @@ ALLOWED: Final[Mapping[str, Allowed]] = {
     "ClusterStatusResponse": Allowed(
         "cluster_id is_healthy is_catalog_current acting_admin nodes tables streams access encryption copysets"
         " troubled_archives failed_verifications stretch work verdicts deletion_pause_s",
-        "region_notes placement_notes",
+        "region_notes placement_notes store_trouble",
     ),
     "ReplicaVerdict": Allowed(
         "table_name region state complete_ms proof_age_ms progress behind_ms disagreed_ms deletions"

@@ -23,12 +23,14 @@ class Question(Struct, frozen=True):
         run: Unix seconds and a random text, which the objects of one run have in their keys.
         number: The process's number in that run.
         peers: Link addresses of the storage nodes to which it times round trips.
+        marker: The key by which the cluster knows its backup store; empty if that is not known.
     """
 
     timeout_s: float
     run: str
     number: int = 0
     peers: tuple[str, ...] = ()
+    marker: str = ""
 
 
 class Disk(Struct, frozen=True):

@@ -10,7 +10,9 @@ import asyncio
 from collections.abc import Awaitable
 from typing import Final
 
+from runtime.archive.identity import wrong_store
 from runtime.inspection.checkup.measurements import Question, StoreTrial
+from runtime.objects.markers import markers_in
 from runtime.objects.store import ObjectStore, StoreError, StoreUnavailable
 
 PREFIX: Final = "doctor-probe-"
@@ -22,6 +24,17 @@ ABANDONED_AFTER_S: Final = 3600
 def new_run(now_s: float, random: bytes) -> str:
     """Return a value for `Question.run`."""
     return f"{int(now_s)}-{random.hex()}"
+
+
+async def find_marker(store: ObjectStore, place: str, question: Question) -> StoreTrial:
+    """Check that the store is the cluster's, if the question names its marker."""
+
+    async def find() -> list[int]:
+        if question.marker and question.marker not in await markers_in(store, question.marker):
+            raise wrong_store(place, question.marker)
+        return []
+
+    return await _tried(find(), question)
 
 
 async def write_probe(store: ObjectStore, question: Question) -> StoreTrial:

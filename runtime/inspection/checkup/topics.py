@@ -23,7 +23,7 @@ from runtime.inspection.checkup.measurements import (
     RoundTrip,
     StoreTrial,
 )
-from runtime.inspection.checkup.stores import delete_probe, list_probes, write_probe
+from runtime.inspection.checkup.stores import delete_probe, find_marker, list_probes, write_probe
 from runtime.inspection.inspector import Inspector
 from runtime.objects.store import ObjectStore
 from runtime.process.access import shown_auth_mode
@@ -82,8 +82,9 @@ class Checkup:
         store = self._platform.archive_store
         if store is None:
             return None
+        found = await find_marker(store, self._platform.archive_place, question)
         # A router only reads backups, so it need not be allowed to write.
-        return StoreTrial() if self._role == ROUTER else await write_probe(store, question)
+        return found if found.error or self._role == ROUTER else await write_probe(store, question)
 
     async def _use_store(
         self, use: Callable[[ObjectStore, Question], Awaitable[StoreTrial]], message: bytes

@@ -292,9 +292,8 @@ class _Archive:
         it cannot record anything.
         """
         prefix = changes_prefix(self._stands.folder, self.replica.group_id)
-        async for listed in self._dependencies.uploads.store.objects(
-            prefix, f"{prefix}{self._stands.position + 1:020d}"
-        ):
+        store = self._dependencies.uploads.of_window(self._stands.folder)
+        async for listed in store.objects(prefix, f"{prefix}{self._stands.position + 1:020d}"):
             if not self.is_wanted():
                 return  # the feed may have been trimmed
             name = SegmentName.of(listed.key)

@@ -2,17 +2,17 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter
 
 from proto.wire.archive_messages import NOT_SHARED
 from runtime.archive.formats import encode_document, sentinel_key
-from runtime.objects.store import ObjectStore, StoreError, StoreUnavailable
+from runtime.objects.markers import GuardedStore, Sightings, WrongStore
+from runtime.objects.store import ObjectStore, StoreError
 
 RETRY_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0)
-SEEN_MAX: Final = 10_000
-"""Maximum sentinels that a node remembers. Beyond it, it forgets them all and checks each again."""
 
 
 class Uploads:
@@ -22,9 +22,11 @@ class Uploads:
         store: Where they go.
     """
 
-    def __init__(self, store: ObjectStore, registry: CollectorRegistry) -> None:
+    def __init__(
+        self, store: ObjectStore, sightings: Sightings, registry: CollectorRegistry
+    ) -> None:
         self.store = store
-        self._seen: set[str] = set()
+        self._sightings = sightings
         self._written = Counter(
             "quorate_storagenode_archive_written_bytes",
             "Bytes written to the backup store, compressed, by kind: changes or base.",
@@ -37,28 +39,27 @@ class Uploads:
             registry=registry,
         )
 
-    async def check_shared(self, folder: str) -> None:
-        """Raise `StoreError` unless this node sees the sentinel that the admin has written into a window.
+    def of_window(self, folder: str) -> ObjectStore:
+        """Return the store for a window. It is away while it lacks the window's sentinel."""
+        return GuardedStore(self.store, partial(self._guard, folder))
 
-        A share that is not mounted is an ordinary local folder. It would take the changes, and nobody could
-        restore them.
-        """
+    async def check_shared(self, folder: str) -> None:
+        """Raise `StoreError` unless this node has seen a window's sentinel. An idle table costs no further look."""
+        if not self._sightings.was_seen(sentinel_key(folder)):
+            await self._guard(folder)
+
+    async def _guard(self, folder: str, *, is_write: bool = False, afresh: bool = False) -> None:
+        del is_write
         key = sentinel_key(folder)
-        if not key or key in self._seen:
-            return
-        # A listing, because nodes need no permission to read objects.
-        if not [each async for each in self.store.objects(key)]:
-            raise StoreUnavailable(NOT_SHARED)
-        if len(self._seen) >= SEEN_MAX:
-            self._seen.clear()
-        self._seen.add(key)
+        if key and not await self._sightings.shows(self.store, key, afresh=afresh):
+            raise WrongStore(NOT_SHARED)
 
     async def put(self, kind: str, folder: str, key: str, value: object) -> None:
         """Write an object of the window with this folder. Raises `StoreError`."""
         try:
-            await self.check_shared(folder)
+            await self.check_shared(folder)  # spares the encoding while the store is away
             data = await asyncio.to_thread(encode_document, value)
-            await self.store.put(key, data)
+            await self.of_window(folder).put(key, data)
         except StoreError:
             self._failures.inc()
             raise

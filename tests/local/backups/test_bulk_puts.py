@@ -342,7 +342,9 @@ async def test_lost_progress_is_told(monkeypatch):
         gate = Gate(monkeypatch, 1)
         named = await start(database)
         await gate.reached.wait()
-        database.archive_store.content.clear()
+        content = database.archive_store.content
+        for key in [key for key in content if "/bulk-puts/" in key]:
+            del content[key]
         gate.opened.set()
         assert outcome(await ended(database, named)) == ("FAILED", 1, 0, "InternalServerError")
 

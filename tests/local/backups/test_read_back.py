@@ -90,13 +90,31 @@ async def test_a_node_without_its_share_keeps_its_changes_until_that_is_mounted(
 
 
 @on_loop
+async def test_a_node_that_loses_its_share_later_keeps_its_changes_too(nodes):
+    async with started() as db:
+        await db.create()
+        await switch(db, True)
+        await db.put("a")
+        await a_moment(db)
+        nodes[0].store = own_disk = MemoryStore()
+        await db.put("b")
+        await rounds(db, 3, 100)
+        assert "does not see the admin's backup store" in archive_of(db).trouble
+        assert own_disk.content == {}
+        nodes[0].store = db.archive_store
+        assert await restored(db) == "ab"
+        assert metric(db, "quorate_admin_archive_gaps_total") == 0
+
+
+@on_loop
 async def test_changes_that_the_admin_cannot_see_are_not_offered_and_end_the_window(nodes):
     async with started() as db:
         await db.create()
         await db.put("a")
         await switch(db, True)
         before = await a_moment(db)
-        nodes[0].store = MemoryStore()
+        nodes[0].store = stale_copy = MemoryStore()
+        stale_copy.content.update(db.archive_store.content)
         await db.put("b")
         written_us = db.now() * 1e6
         await rounds(db, 2)

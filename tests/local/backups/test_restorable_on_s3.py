@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from runtime.process import stores
 from runtime.process.stores import open_store
 from tests.local.backups.operators import operated
 from tests.local.backups.test_archives import archive_of, metric, passes_until, restored, switch
@@ -75,6 +76,7 @@ async def test_a_node_with_another_store_offers_nothing_and_loses_nothing(
     monkeypatch,
     tmp_path,
 ):
+    monkeypatch.setattr(stores, "S3_TRUST_S", 0.0)  # no real bucket changes under a process
     if kind == "buckets":
         shared, other = f"s3://{new_bucket()}", f"s3://{new_bucket()}"
     else:
@@ -106,8 +108,9 @@ async def test_a_node_with_another_store_offers_nothing_and_loses_nothing(
         nodes[0].store = elsewhere
         await db.put("c")
         written_us = db.now() * 1e6
-        await passes_until(db, lambda: "cannot read back" in archive_of(db).trouble)
+        await passes_until(db, lambda: "does not see the admin's" in archive_of(db).trouble)
         assert latest_us(db) < written_us
+        assert [each async for each in elsewhere.objects("")] == []
 
 
 @on_loop

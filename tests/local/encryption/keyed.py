@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import shutil
 from contextlib import asynccontextmanager, contextmanager
 
 from admin.control.access import rotation
@@ -10,6 +11,7 @@ from admin.control.encryption import store_conversion
 from cli.access import auth, encryption
 from cli.main import build_parser
 from runtime.access.secret_cipher import MasterKey
+from runtime.archive.identity import MARKERS
 from tests.local.backups.operators import Ran, operated
 from tests.simulation.patching import mutated
 from tests.support.keyed_tables import definition
@@ -30,7 +32,7 @@ _PARSER = build_parser()
 
 def heads(store):
     """Return the first bytes, which tell encrypted from plain, that the objects of a store have."""
-    return {file.read_bytes()[:4] for file in store.rglob("[!.]*") if file.is_file()}
+    return {file.read_bytes()[:4] for file in store.glob("*/*/**/[!.]*") if file.is_file()}
 
 
 class Keyed:
@@ -105,11 +107,16 @@ async def keyed(folder, *keys, store="store", mode="on", flags=()):
 
 
 @contextmanager
-def unmounted(store):
-    """Leave an empty mount point in the place of a store. What is written to it is hidden afterwards."""
+def unmounted(store, *, keeps_marker=False):
+    """Leave an empty mount point in the place of a store. What is written to it is hidden afterwards.
+
+    With `keeps_marker` it passes for the store, like a copy that was made before the first backup.
+    """
     volume = store.with_name("volume")
     store.rename(volume)
     store.mkdir(exist_ok=True)
+    if keeps_marker:
+        shutil.copytree(volume / MARKERS, store / MARKERS)
     try:
         yield
     finally:

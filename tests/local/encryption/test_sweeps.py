@@ -41,8 +41,8 @@ async def recoverable(cluster):
 
 
 async def ends_only_with(cluster, store, missing, begin):
-    """Begin a change while the store is an empty mount point; it must name what it lacks, and wait."""
-    with unmounted(store):
+    """Begin a change while the store shows only its marker; it must name what it lacks, and wait."""
+    with unmounted(store, keeps_marker=True):
         await begin()
         await cluster.until(
             lambda _: (
@@ -56,7 +56,7 @@ async def ends_only_with(cluster, store, missing, begin):
 
 @pytest.mark.parametrize("keep", [backed_up, recoverable])
 @on_loop
-async def test_a_rotation_waits_for_a_store_that_is_an_empty_mount_point(tmp_path, keep):
+async def test_a_rotation_waits_for_a_store_that_lacks_its_backups(tmp_path, keep):
     async def begin():
         cluster.give(OLD_KEY, NEW_KEY)
         await cluster.admin.access.rotation.begin(ends_sessions=False)

@@ -4,15 +4,15 @@ from admin.control.backups.backup_jobs import BackupJobs
 from admin.control.cluster_backups import choice, copying
 from admin.control.cluster_backups.table_keys import KeyChooser
 from admin.control.encryption.account import survey
-from admin.control.encryption.landmarks import Landmark
 from admin.control.recovery import strong_tables
 from admin.triggers.delivery.delivery import Delivery
 from admin.triggers.delivery.feeds import Feeds
 from router.operations.backups.bulk_puts import start_bulk_put_items
 from router.routing import locations
 from runtime.encryption import needs
+from runtime.objects.markers import Sightings
 from storagenode.encryption.cipher import DiskCipher
-from tests.simulation.patching import no, nothing, rewritten, yes
+from tests.simulation.patching import no, nothing, rewritten
 
 _END_WITH_WHAT_THE_STORE_HAS = """
     if row.backup_type == "SYSTEM" and table.key_refusal:
@@ -27,12 +27,16 @@ def _none(*_):
     return ()
 
 
+async def _always(*_, **__):
+    return True
+
+
 async def _key_in_the_description(_chooser, source):
     return source.table.kms_key
 
 
 MUTATIONS = {
-    "an empty store is taken for a converted one": (Landmark, "is_met_by", yes),
+    "an empty mount point is taken for the store": (Sightings, "shows", _always),
     "a master key is released while secrets in a cluster backup need it": [
         (needs, "sealed_under", _none),
         (survey, "sealed_under", _none),

@@ -110,7 +110,6 @@ class Run(Preset):
 
     def _unfinished(self):
         site = self.operator.site
-        self.operator.give_up_hidden_writes()
         shown = [site.quorate(each, is_logged=False).shown for each in ("encryption", "auth")]
         if None in shown:
             return "the admin does not answer"

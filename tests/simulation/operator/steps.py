@@ -90,7 +90,7 @@ class Operator:
         """With recovery on, the table leaves a system backup, which `verify` finds."""
         if table := table or self._any_table():
             # A table is UPDATING until the store and all nodes have followed it to its new key.
-            is_held_up = self.store.state or self.store.has_hidden_writes or self.down
+            is_held_up = self.store.state or self.down
             answer = self.site.call(
                 "DeleteTable",
                 is_done=["NotFound", "being deleted"],
@@ -280,12 +280,9 @@ class Operator:
                 )
 
     def verify(self):
-        """Look at `quorate backups`, and verify what is not yet promised.
-
-        The product cannot tell a mount point from its volume, so nothing counts that it says without the volume.
-        """
+        """Look at `quorate backups`, and verify what is not yet promised."""
         listing = self.site.quorate("backups", is_logged=False).shown
-        if listing is None or self.store.state:
+        if listing is None:
             return
         known = {each.backup_id: each for each in self.backups}
         for shown in listing["backups"]:
@@ -304,13 +301,6 @@ class Operator:
         if own := [each for each in self.backups if each.home == self.home and not each.table]:
             self.backups.remove(own[0])
             self.site.quorate("backups", "--delete", own[0].backup_id)
-
-    def give_up_hidden_writes(self):
-        """Give up the backups and windows that were written to the mount point, as the cluster asks."""
-        if self.store.has_hidden_writes:
-            shown = self.site.quorate("encryption", is_logged=False).shown or {}
-            self.give_up_windows(shown, self.application.tables)
-            self.delete_lost_backups()
 
     def give_up_windows(self, encryption, tables):
         """Switch point-in-time recovery off for those of `tables` whose windows `quorate encryption` misses."""
@@ -357,6 +347,7 @@ class Operator:
         self.store.unmount("empty")
         self.was_warned = True
         self.rotate_master_key()
+        self.back_up_table()
         self.site.wait(8.0)
         self.destroy_what_can_go()
         self.store.mount()

@@ -21,7 +21,7 @@ STEPS = {
         *["change_table_key"] * 3,
     ),
     "a region that has gone back serves its old items": ("recover_region_without_quarantine",),
-    "an empty store is taken for a converted one": (
+    "an empty mount point is taken for the store": (
         "back_up_table",
         "verify",
         "rotate_beside_an_empty_store",

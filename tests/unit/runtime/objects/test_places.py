@@ -1,6 +1,7 @@
 """Which stores the processes and `quorate local` get from their flags."""
 
 import json
+import os
 import time
 
 import pytest
@@ -30,7 +31,7 @@ def test_a_process_has_no_stores_unless_they_are_named(tmp_path):
     assert platform_of("--buckets", "none", **service).buckets is None
     named = platform_of(f"--backup-store={tmp_path}/a/b", f"--buckets={tmp_path}", **service)
     assert isinstance(named.buckets, FolderBuckets)
-    assert (tmp_path / "a/b").is_dir()
+    assert not (tmp_path / "a").exists()
 
 
 @pytest.mark.parametrize(
@@ -73,9 +74,29 @@ async def test_a_reset_drops_the_backups_of_a_data_directory_and_keeps_peoples_f
         (tmp_path / "buckets/data").mkdir()
         (tmp_path / "buckets/data/k").touch()
         cluster_id = json.loads((tmp_path / "local-us-east-1/node.json").read_text())["cluster_id"]
+        await database.archive_store.make_folder()
         for home in (cluster_id, "another"):
             await database.archive_store.put(f"us-east-1/{home}/k", b"1")
         await database.reset()
         assert not (tmp_path / "backups/us-east-1" / cluster_id).exists()
         assert (tmp_path / "backups/us-east-1/another/k").exists()
         assert await keys(database.buckets.open(Bucket("data"))) == ["k"]
+
+
+@pytest.mark.parametrize("umask", [0o000, 0o077])
+@pytest.mark.parametrize(
+    ("top", "folders", "files"), [(0o755, 0o700, 0o600), (0o2777, 0o2770, 0o660)]
+)
+@on_loop
+async def test_objects_are_private_unless_a_group_may_write_to_the_bucket(
+    tmp_path, umask, top, folders, files
+):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data").chmod(top)
+    before = os.umask(umask)
+    try:
+        await FolderBuckets(tmp_path).open(Bucket("data")).put("a/b/k", b"1")
+    finally:
+        os.umask(before)
+    modes = {(each.is_dir(), each.stat().st_mode & 0o7777) for each in tmp_path.glob("data/**/*")}
+    assert modes == {(True, folders), (False, files)}
