@@ -5,8 +5,9 @@ Every function raises `StoreError` when the store fails.
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from datamodel.catalog.backups.rows import Window
 from runtime.archive.formats import (
@@ -37,6 +38,13 @@ INLINE_BYTES_MAX: Final = 16 << 10
 """Maximum size of an object that is decoded on the event loop. Larger ones are decoded in a thread."""
 
 T = TypeVar("T")
+OnDamage: TypeAlias = Callable[[str], None]
+"""Is told what is wrong with each object that a reader passes over."""
+
+
+def log_damage(reason: str) -> None:
+    """The `OnDamage` of a reader that finds out by itself whether something is lost."""
+    log.warning("a damaged object of the backup store is passed over", extra={"reason": reason})
 
 
 async def read_object(store: ObjectStore, key: str, kind: type[T]) -> T:
@@ -116,7 +124,9 @@ async def progress_keys(store: ObjectStore, folder: str, reached_us: int = 0) ->
     return [each.key async for each in store.objects(prefix)]
 
 
-async def read_progress(store: ObjectStore, folder: str, reached_us: int = 0) -> Progress | None:
+async def read_progress(
+    store: ObjectStore, folder: str, reached_us: int = 0, on_damage: OnDamage = log_damage
+) -> Progress | None:
     """Read a window's newest intact progress; None if there is none. See `progress_keys` for `reached_us`.
 
     Raises:
@@ -131,10 +141,7 @@ async def read_progress(store: ObjectStore, folder: str, reached_us: int = 0) ->
                 except NewerArchive:
                     raise
                 except Damaged as error:
-                    log.warning(
-                        "using an older progress record of the archive",
-                        extra={"reason": str(error)},
-                    )
+                    on_damage(str(error))
         except NoSuchObject:
             continue
         if not keys or not reached_us:
@@ -143,9 +150,11 @@ async def read_progress(store: ObjectStore, folder: str, reached_us: int = 0) ->
     return None
 
 
-async def idle_windows(store: ObjectStore, home: str) -> dict[str, Window]:
+async def idle_windows(
+    store: ObjectStore, home: str, on_damage: OnDamage = log_damage
+) -> dict[str, Window]:
     """Read how far a cluster's idle tables are, by the folders of their windows."""
-    found = await _read_if_whole(store, idle_key(home), IdleWindows)
+    found = await _read_if_whole(store, idle_key(home), IdleWindows, on_damage)
     return {} if found is None else {window.folder: window for window in found.windows}
 
 
@@ -159,7 +168,7 @@ async def backups(store: ObjectStore, home: str) -> list[BackupManifest]:
     """A cluster's backups, the oldest first, without the pieces of their plans. Damaged ones are logged."""
     found = []
     async for each in store.objects(f"{home}/backups/"):
-        manifest = await _read_if_whole(store, each.key, BackupManifest)
+        manifest = await _read_if_whole(store, each.key, BackupManifest, log_damage)
         if manifest is not None:
             manifest.plan.pieces.clear()
             found.append(manifest)
@@ -167,33 +176,43 @@ async def backups(store: ObjectStore, home: str) -> list[BackupManifest]:
 
 
 async def archives(
-    store: ObjectStore, home: str, table_name: str | None = None
+    store: ObjectStore, home: str, on_damage: OnDamage, table_name: str | None = None
 ) -> list[ListedArchive]:
-    """A cluster's tables with recovery on, or those of one name, with windows as far as the store has them."""
+    """A cluster's tables with recovery on, or those of one name, with windows as far as the store has them.
+
+    After `on_damage`, a table may be missing, or its latest time may be earlier than it was.
+    """
     prefix = f"{home}/archives/" if table_name is None else listed_key(home, table_name)
     found = []
-    idle = await idle_windows(store, home)
+    idle = await idle_windows(store, home, on_damage)
     async for each in store.objects(prefix):
-        listed = await _read_if_whole(store, each.key, ListedArchive)
+        listed = await _read_if_whole(store, each.key, ListedArchive, on_damage)
         if listed is not None and table_name in (None, listed.row.table_name):
-            windows = [await _as_stored(store, w, idle.get(w.folder)) for w in listed.row.windows]
+            windows = [
+                await _as_stored(store, w, idle.get(w.folder), on_damage)
+                for w in listed.row.windows
+            ]
             found.append(ListedArchive(replace(listed.row, windows=tuple(windows)), listed.table))
     return found
 
 
-async def _as_stored(store: ObjectStore, window: Window, idle: Window | None) -> Window:
-    progress = await read_progress(store, window.folder, window.latest_us)
+async def _as_stored(
+    store: ObjectStore, window: Window, idle: Window | None, on_damage: OnDamage
+) -> Window:
+    progress = await read_progress(store, window.folder, window.latest_us, on_damage)
     if progress is None or not progress.latest_us:
         return Window(window.folder)
     progress = extended(progress, idle)
     return Window(window.folder, max(progress.earliest_us, window.earliest_us), progress.latest_us)
 
 
-async def _read_if_whole(store: ObjectStore, key: str, kind: type[T]) -> T | None:
+async def _read_if_whole(
+    store: ObjectStore, key: str, kind: type[T], on_damage: OnDamage
+) -> T | None:
     try:
         return await read_object(store, key, kind)
     except NoSuchObject:
         return None
     except Damaged as error:
-        log.warning("an object is left out of a listing", extra={"reason": str(error)})
+        on_damage(str(error))
         return None

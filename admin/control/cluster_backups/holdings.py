@@ -117,7 +117,7 @@ async def holdings_of(context: BackupContext, home: str) -> Holdings:
             cluster_backups=tuple(r for r in wholes if r.status == "AVAILABLE"),
         )
     manifests, problems = await stored.manifests(context.store, home)
-    archives = await listing.archives(context.store, home)
+    archives = await listing.archives(context.store, home, problems.append)
     backups = await listing.backups(context.store, home)
     # Listings skip damaged objects, and a table must not be left out silently.
     read = {backup_key(home, each.row.backup_id) for each in backups}
@@ -154,7 +154,7 @@ async def holdings_of(context: BackupContext, home: str) -> Holdings:
         archives=tuple(Archived(each.row, table_of_text(each.table)) for each in archives),
         backups=tuple(each.row for each in backups),
         cluster_backups=tuple(each.row for each in manifests),
-        problems=tuple(problems),
+        problems=tuple(dict.fromkeys(problems)),
         incomplete=frozenset(lacking.values()),
     )
 

@@ -58,7 +58,7 @@ from datamodel.catalog.strong_tables.settings import belong_together
 from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
-from runtime.archive.formats import Damaged
+from runtime.archive.formats import Damaged, listed_key
 from runtime.archive.rounds import PRESENT_TIMEOUT_S, Rounds
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert, update
 from runtime.encryption.table_keys import TableKeys
@@ -148,6 +148,12 @@ class Planner:
                     copy = await stored.read_copy(context.store, whole.home, whole.backup_id)
                     origin = Origin(holdings, whole, copy)
         remarks = Remarks(request.accepts_loss)
+        if not (request.backup or request.at_ms):
+            # Such an object may be about a later time, or about a later table of this name.
+            ours = source.table.uuid, listed_key(holdings.home, request.table_name)
+            for problem in holdings.problems:
+                if any(each in problem for each in ours):
+                    remarks.damage(Omission("object", "", problem))
         origin = replace(origin, access=await self._access_copy(holdings.home, remarks))
         target = await self._target()
         drafter = Drafter(context, self._secret_cipher, target, origin, remarks)

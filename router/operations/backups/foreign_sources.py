@@ -63,7 +63,14 @@ async def foreign_past(named: SourceTable, at_ms: int | None, call: Call) -> Sou
     if stretch and named.region in replica_regions(stretch.catalog.view.tables.get(named.name)):
         raise _is_strong(named)
     async with _homes(named.region, call, no_such_table(named.name)) as (store, homes):
-        found = [each for home in homes for each in await listing.archives(store, home, named.name)]
+        damage: list[str] = []
+        found = [
+            each
+            for home in homes
+            for each in await listing.archives(store, home, damage.append, named.name)
+        ]
+        if damage and (at_ms is None or not found):
+            raise Damaged(damage[0])  # the latest time of the rest may lack writes
     if not found:
         raise await _why_no_archive(named, call)
     # A region that was made anew has several homes. The table that was archived last is the one that has the name.

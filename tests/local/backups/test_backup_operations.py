@@ -238,6 +238,18 @@ def test_another_region_restores_backups_and_times_from_the_store(world):
         assert refusal(world, "RestoreTableToPointInTime", THERE, **request).endswith(error)
 
 
+def test_another_region_does_not_take_an_older_time_for_a_damaged_latest_one(world):
+    content = world.database.archive_store.content
+    newest = max(key for key in content if "/progress/" in key)
+    later = newest.rpartition("/")[0] + "/" + "9" * 20
+    content[later] = content[newest][:-1]
+    try:
+        said = refusal(world, "RestoreTableToPointInTime", THERE, **from_here("abc"))
+    finally:
+        content.pop(later, None)
+    assert f"{later} is damaged" in said
+
+
 def test_a_store_that_is_not_shared_or_is_away_is_named(world, monkeypatch):
     store = MemoryStore()
     monkeypatch.setattr(world.database.router(THERE).services, "archive_store", store)

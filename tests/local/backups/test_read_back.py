@@ -11,6 +11,7 @@ from runtime.objects.memory import MemoryStore
 from runtime.objects.store import StoreRefused
 from storagenode.workers.archive.uploads import Uploads
 from tests.conformance.tables import create_request
+from tests.local.backups.operators import operated
 from tests.local.backups.test_archives import (
     a_moment,
     admin_of,
@@ -267,10 +268,31 @@ async def test_the_store_alone_has_an_idle_table_as_far_as_a_busy_one():
         written_us = int(db.now() * 1e6)
         await rounds(db, 2)
         (home,) = await listing.homes(db.archive_store, HERE)
-        found = await listing.archives(db.archive_store, home)
+        found = await listing.archives(db.archive_store, home, pytest.fail)
         assert len(found) == 2
         for listed in found:
             window = listed.row.windows[-1]
             assert window.latest_us > written_us
             moment = Moment(0, window.latest_us, window.folder)
             assert len([each async for each in admin_of(db).backups.cuts.items(moment)]) == 1
+
+
+@on_loop
+async def test_a_lost_cluster_whose_newest_progress_is_damaged_is_restored_only_with_consent(
+    tmp_path,
+):
+    async with operated(tmp_path) as lost:
+        await lost.call("CreateTable", **create_request("orders", "S"))
+        await lost.call("UpdateContinuousBackups", TableName="orders", **RECOVERY)
+        for key in "ab":
+            await lost.put("orders", key)
+            await lost.done("backup", f"with-{key}")
+    newest = max(tmp_path.glob("**/progress/*"))
+    newest.write_bytes(newest.read_bytes()[:-1])
+    async with operated(tmp_path) as new:
+        for what in (("--latest",), ("--table", "orders")):
+            assert f"{newest.name} is damaged" in await new.refused(
+                "restore", "--from", lost.home, *what
+            )
+        await new.quorate("restore", "--from", lost.home, "--table", "orders", "--accept-loss")
+        assert "a" in await new.keys("orders")
