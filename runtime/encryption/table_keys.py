@@ -4,6 +4,7 @@ from copy import copy as shallow_copy
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.kms.encryption_rows import TableKey
@@ -21,6 +22,7 @@ from runtime.encryption.key_service import Context, KeyRefused, KeyService, KeyS
 from runtime.process.key_files import BadKey
 from runtime.process.platform import Platform
 from runtime.settings import encryption as settings
+from runtime.settings.addresses import is_loopback
 from runtime.settings.setting import set_by
 
 KMS: Final = "kms"
@@ -29,7 +31,7 @@ VAULT: Final = "vault"
 
 @dataclass(frozen=True, slots=True)
 class KeyServiceOptions:
-    """The settings of the outside key services. Raises `BadKey` if one lacks its credentials."""
+    """The settings of the outside key services. Raises `BadKey` if one is incomplete or unprotected."""
 
     kms_endpoint: str = set_by(settings.KMS_ENDPOINT)
     kms_region: str = set_by(settings.KMS_REGION)
@@ -37,6 +39,7 @@ class KeyServiceOptions:
     vault_transit: str = set_by(settings.VAULT_TRANSIT)
     vault_token: Path | None = set_by(settings.VAULT_TOKEN_FILE)
     ca_file: Path | None = set_by(settings.KEY_SERVICE_CA)
+    plain_http: str = set_by(settings.KEY_SERVICE_PLAIN_HTTP)
 
     def __post_init__(self) -> None:
         if bool(self.kms_endpoint) != bool(self.kms_credentials):
@@ -47,6 +50,13 @@ class KeyServiceOptions:
             raise BadKey(
                 "--vault-transit needs the engine's path, as in https://vault:8200/v1/transit"
             )
+        for url in map(urlsplit, (self.kms_endpoint, self.vault_transit)):
+            is_exposed = url.scheme == "http" and not is_loopback(url.hostname or "")
+            if is_exposed and self.plain_http != settings.ON:
+                raise BadKey(
+                    f"the keys of tables would travel to {url.hostname} in plain text: use https://. If "
+                    f"something else encrypts the way, give {settings.KEY_SERVICE_PLAIN_HTTP.flag} on"
+                )
 
 
 def encryption_context(table_name: str, account_id: str) -> Context:

@@ -137,6 +137,8 @@ def read_service(environment: Mapping[str, str], key: RenewedKey | None = None) 
         raise StoreRefused(f"{region!r} is no name of a region of S3")
     bundle = given.get(f"{OWN}CA_BUNDLE") or given.get("AWS_CA_BUNDLE")
     endpoint = _endpoint(given, region)
+    if f"{OWN}CA_BUNDLE" in given and not endpoint.startswith("https:"):
+        raise StoreRefused(f"{OWN}CA_BUNDLE asks for TLS: begin {ENDPOINT_VARIABLE} with https://")
     authorities = _read(bundle) if bundle and endpoint.startswith("https:") else b""
     return S3Service(
         endpoint,

@@ -88,6 +88,15 @@ KEY_SERVICE_CA = Setting(
     help="a PEM file with the certificate authorities of --kms-endpoint and --vault-transit",
     default_text="those of the system",
 )
+KEY_SERVICE_PLAIN_HTTP = Setting(
+    flag="--key-service-plain-http",
+    of=(ROUTER, ADMIN),
+    kind=OneOf(ON, OFF),
+    default=OFF,
+    is_in_up=True,
+    help="allow http:// beyond loopback for --kms-endpoint and --vault-transit, although tokens and the keys of "
+    "tables then travel in plain text",
+)
 KEY_CHECK_INTERVAL = Setting(
     flag="--key-check-interval",
     of=(ADMIN,),
@@ -113,6 +122,6 @@ TRUST_PLAIN_BACKUPS = Setting(
     default="",
     unit="FOLDER",
     is_in_up=True,
-    help="accept unencrypted objects in this folder (REGION/ID) of an encrypted cluster's backup store, "
-    "although they could be forged",
+    help="accept objects that no master key authenticates in this folder (REGION/ID) of the backup store, "
+    "although they could be forged; commas separate several",
 )

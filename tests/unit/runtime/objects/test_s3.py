@@ -103,6 +103,10 @@ def test_our_variables_win_over_those_that_may_be_meant_for_quorate(tmp_path):
         (AWS | {"AWS_ENDPOINT_URL_S3": "localhost:9000"}, "must be http"),
         (AWS | {"AWS_ENDPOINT_URL_S3": "http://me:hunter2@localhost"}, "must be http"),
         (AWS | {"AWS_CA_BUNDLE": "/no/such/file"}, "/no/such/file"),
+        (
+            OWN | {"QUORATE_S3_CA_BUNDLE": "ca.crt", "AWS_ENDPOINT_URL_S3": "http://s3"},
+            "asks for TLS",
+        ),
     ],
 )
 def test_wrong_variables_are_named_and_not_repeated(variables, said):
