@@ -5,7 +5,6 @@
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
         idle                                     `IdleWindows`: how far the tables without changes are
-        converting                               there while some objects are encrypted, and others not yet
         kms/<key id>                             `KmsKey`: a built-in key
         tables/<uuid>/<window>/                  the folder of a window
             sentinel                             written by the admin; a node that cannot see it writes nothing
@@ -259,11 +258,6 @@ def idle_key(home: str) -> str:
     return f"{home}/idle"
 
 
-def converting_key(home: str) -> str:
-    """The key of the marker that permits plain objects beside encrypted ones (`runtime.encryption.forgeries`)."""
-    return f"{home}/converting"
-
-
 def access_key(home: str) -> str:
     """The key of the copy of a cluster's identities and policies."""
     return f"{home}/access"
@@ -347,6 +341,12 @@ class BaseName(NamedTuple):
         """Parse a base copy's key; return None for any other key."""
         numbers = _numbers(key, len(cls._fields))
         return cls(*numbers) if numbers else None
+
+
+def base_of_part(key: str) -> str:
+    """The key of the `Base` that lists a part; empty if the key is not a part's."""
+    folder, found, rest = key.rpartition("/parts/")
+    return found and f"{folder}/bases/{rest.partition('/')[0]}"
 
 
 def _numbers(key: str, count: int) -> list[int]:

@@ -5,10 +5,12 @@ both (`admin.control.store_identity`). A storage node follows no catalog. Its ma
 an admin writes only into the store that has the identity.
 """
 
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import Final
 
 from datamodel.catalog.rows import BACKUP_STORE, SettingRow
+from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.markers import GuardedStore, Sightings, WrongStore
 from runtime.objects.store import ObjectStore
@@ -47,6 +49,17 @@ def noted_store(view: CatalogView) -> NotedStore:
     row = view.settings.get(BACKUP_STORE)
     values = {} if row is None else row.values
     return NotedStore(*(str(values.get(name, "")) for name in ("marker", "place", "trouble")))
+
+
+def watch_identity(catalog: CatalogClient, listener: Callable[[], None]) -> None:
+    """Call `listener` whenever the cluster has taken a store, which may lack what was written to the former one."""
+
+    def handle(old: SettingRow | None, new: SettingRow | None) -> None:
+        was = "" if old is None else old.values.get("marker")
+        if new is not None and new.name == BACKUP_STORE and new.values.get("marker") != was:
+            listener()
+
+    catalog.watch(SettingRow, handle)
 
 
 def wrong_store(place: str, lacked: str) -> WrongStore:

@@ -1,26 +1,30 @@
-"""Decides whether to believe an object of the backup store that anybody could have written.
+"""Decides whether to believe an object of the backup store that no master key authenticates.
 
-Only a master key authenticates an object. A plain object needs no key at all, and one under a table key needs only
-the public half, which stands in every header.
+Anybody could have written such an object. A plain one needs no key at all, and one under a table key needs only
+the public half, which stands in every header. It is believed only in these folders:
 
-A plain object is damage where the folder is known to be encrypted throughout:
+- Those that the operator vouches for.
+- The cluster's own, until a sweep has authenticated all that is there (`EncryptionRow.refuses_plain` and
+  `refuses_unsigned`).
+- In a cluster that does not encrypt, another cluster's folder in which no manifest is encrypted.
 
-- For this cluster's own folder the catalog says so (`EncryptionRow.refuses_plain`).
-- Another cluster's folder counts as encrypted if any of its manifests is under a master key, unless it has the
-  marker that its cluster keeps there during `quorate encryption on`. The marker permits, so deleting it gains
-  nothing, and writing it takes the master key.
+A part of a base copy under a table key is also believed in any other cluster's folder, if the copy's list of parts
+has its digest. The list is under a master key, and the reader compares. Releases up to 1.0.0rc1 signed no part.
 """
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from datamodel.catalog.access_rows import CLUSTER
 from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKey
-from runtime.archive.formats import Damaged, converting_key, home_in, is_at_home
+from runtime.archive.formats import base_of_part, home_in, is_at_home
+from runtime.archive.listing import read_base
 from runtime.cluster.catalog_view import CatalogView
-from runtime.encryption.objects import EncryptedStore, table_of_items
+from runtime.encryption.objects import PLAIN, EncryptedStore, table_of_items
+from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import NoSuchObject, ObjectChanged
 from runtime.settings.encryption import TRUST_PLAIN_BACKUPS
 
@@ -28,6 +32,11 @@ RECHECK_S: Final = 600.0
 """How long another cluster's folder counts as plain. Finding that out reads the start of all its manifests."""
 
 _MANIFEST_FOLDERS: Final = ("clusters", "backups", "archives")
+
+
+def is_trusted(home: str, trusted_homes: str) -> bool:
+    """Whether a value of `--trust-plain-backups` names a folder."""
+    return home in (each.strip(" /") for each in trusted_homes.split(","))
 
 
 class ForgeryCheck:
@@ -38,25 +47,32 @@ class ForgeryCheck:
         view: CatalogView,
         cluster_id: Callable[[], str],
         now: Callable[[], float],
-        trusted_home: str,
+        trusted_homes: str,
     ) -> None:
-        """Create it. `trusted_home` is the folder whose plain objects the operator vouches for, if any."""
+        """Create it. `trusted_homes` is the value of `--trust-plain-backups`."""
         self._view, self._cluster_id, self._now = view, cluster_id, now
-        self._trusted_home = trusted_home
+        self._trusted_homes = trusted_homes
         self._plain_until: dict[str, float] = {}
         self._encrypted_homes: set[str] = set()
+        self._digested: set[str] = (
+            set()
+        )  # the parts with digests of the base copy that was read last
         self._looking = asyncio.Lock()
 
     async def __call__(self, store: EncryptedStore, name: str, key: TableKey | None) -> str:
         """See `Suspicion`."""
-        if key is not None:
-            return "" if self._may_have(name, key) else f"{name} is under another table's key"
+        if key is not None and not self._may_have(name, key):
+            return f"{name} is under another table's key"
         home = home_in(name)
-        if name != converting_key(home) and await self._may_be_plain(store, home):
+        if await self._is_believed(store, home, is_plain=key is None):
             return ""
+        is_foreign = not is_at_home(home, self._cluster_id())
+        if key is not None and is_foreign and await self._has_digest(store, name):
+            return ""
+        fault = "is not encrypted" if key is None else "is not authenticated by a master key"
         return (
-            f"{name} is not encrypted, although its cluster's backups are, so it may be forged. "
-            f"If you know that it is not, start admins and routers with {TRUST_PLAIN_BACKUPS.flag} {home}"
+            f"{name} {fault}, so it may be forged. If you know that it is not, start admins and routers "
+            f"(or `quorate up`) with {TRUST_PLAIN_BACKUPS.flag} {home}"
         )
 
     def _may_have(self, name: str, key: TableKey) -> bool:
@@ -67,18 +83,27 @@ class ForgeryCheck:
             each.table_name == key.table_name for each in archives if each.table_uuid == uuid
         )
 
-    async def _may_be_plain(self, store: EncryptedStore, home: str) -> bool:
-        if home == self._trusted_home:
+    async def _has_digest(self, store: EncryptedStore, name: str) -> bool:
+        if name not in self._digested and (key := base_of_part(name)):
+            with suppress(NoSuchObject):
+                parts = (await read_base(store, key)).parts
+                self._digested = {part.key for part in parts if part.digest}
+        return name in self._digested
+
+    async def _is_believed(self, store: EncryptedStore, home: str, *, is_plain: bool) -> bool:
+        if is_trusted(home, self._trusted_homes):
             return True
         if is_at_home(home, self._cluster_id()):
-            return not self._view.rows(EncryptionRow).get(CLUSTER, EncryptionRow()).refuses_plain
+            row = self._view.rows(EncryptionRow).get(CLUSTER, EncryptionRow())
+            return not (row.refuses_plain if is_plain else row.refuses_unsigned)
+        if is_encrypting(self._view):
+            return False
         async with self._looking:
             if home in self._plain_until and self._now() < self._plain_until[home]:
                 return True
             if home in self._encrypted_homes or await _has_encrypted_manifest(store, home):
                 self._encrypted_homes.add(home)
-                if not await _is_converting(store, home):
-                    return False
+                return False
             self._plain_until[home] = self._now() + RECHECK_S
             return True
 
@@ -87,16 +112,8 @@ async def _has_encrypted_manifest(store: EncryptedStore, home: str) -> bool:
     for folder in _MANIFEST_FOLDERS:
         async for listed in store.objects(f"{home}/{folder}/"):
             try:
-                if await store.needed_key(listed.key):
+                if await store.needed_keys(listed.key) - {PLAIN}:
                     return True
             except (NoSuchObject, ObjectChanged):
                 continue
     return False
-
-
-async def _is_converting(store: EncryptedStore, home: str) -> bool:
-    try:
-        await store.get(converting_key(home))  # it is read only if it is under a master key
-    except (NoSuchObject, Damaged):
-        return False
-    return True

@@ -211,11 +211,10 @@ class Encryption(Feature):
             with suppress(DamagedDirectory):
                 if content is None or not decode_key_file(content).converted:
                     return DiskState(
-                        file.master_key_id, 0, f"has plain data in {path}: delete that"
+                        file.master_key_id, 0, f"has plain data in {path}: delete that", signs=True
                     )
-        return DiskState(
-            file.master_key_id, file.converted, self._keys.problem or self._conversion.progress
-        )
+        note = self._keys.problem or self._conversion.progress
+        return DiskState(file.master_key_id, file.converted, note, signs=True)
 
     def _held_tables(self) -> set[int]:
         return {replica.table_id for replica in self._core.node.replicas.values()}

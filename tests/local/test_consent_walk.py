@@ -103,6 +103,11 @@ COMMANDS = {
         "--force",
         shown_by="unit/admin/regions/test_regions.py::test_a_region_that_is_gone_for_good_is_let_go",
     ),
+    "replace-store": under_flag(
+        "--give-up-backups",
+        shown_by="local/backups/test_store_identity.py::"
+        "test_a_replaced_store_takes_a_flag_for_what_it_lacks_and_the_former_one_stays_whole",
+    ),
     "rewind": under_flag("--yes", f"{{table}} --to {{before}} {ENDPOINT}"),
     "seed": under_proof("{folder}/{table}.json --to {http}", "already has"),
     "auth new-root-key": under_proof("{folder}/master.key", "exists already"),

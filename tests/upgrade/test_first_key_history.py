@@ -13,7 +13,6 @@ from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.encryption import KeyName
 from datamodel.catalog.triggers.rows import DestinationRow
 from datamodel.items.key_encoding import KeySchema
-from runtime.archive.formats import converting_key, decode_document
 from runtime.triggers.store import Checkpoint
 
 STORED = json.loads((Path(__file__).parent / "rows" / "first_key_history.json").read_text("utf-8"))
@@ -47,9 +46,3 @@ def test_a_position_says_when_its_shard_was_opened():
 def test_a_shared_setting_says_that_a_replica_is_locked():
     replication = Replication("id", "us-east-1", (), (SharedSetting(**STORED["setting"]),))
     assert lock_in(replication, "eu-west-1") == Lock(5, "the key is disabled")
-
-
-def test_the_marker_of_a_conversion_keeps_its_place_and_its_content():
-    home = "us-east-1/cluster"
-    marker = bytes.fromhex(STORED["objects"][converting_key(home)])
-    assert decode_document(marker, str, "marker") == home

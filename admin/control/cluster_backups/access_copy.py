@@ -35,6 +35,7 @@ from datamodel.catalog.triggers.version_rows import LayerRow
 from datamodel.services.alarms.backups import saved_alarms
 from runtime.access.identities import Identities
 from runtime.archive.formats import Damaged, access_key
+from runtime.archive.identity import watch_identity
 from runtime.archive.listing import read_object
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import KeyMissing
@@ -97,6 +98,7 @@ class AccessCopier(Reconciler):
             context.catalog.watch(kind, self.schedule.wake)
         context.catalog.watch(ArchiveRow, self._note_archive)
         context.catalog.watch(AlarmRow, self._note_alarm)
+        watch_identity(context.catalog, self.schedule.wake)
 
     def _note_archive(self, old: ArchiveRow | None, new: ArchiveRow | None) -> None:
         if old is None or new is None:

@@ -12,7 +12,7 @@ from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrde
 from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.tables.system_tables import users_tables
 from runtime.archive.formats import listed_key
-from runtime.encryption.objects import EncryptedStore
+from runtime.encryption.objects import PLAIN, EncryptedStore
 from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import NoSuchObject
 
@@ -59,5 +59,5 @@ async def _is_encrypted(context: BackupContext, origin: Origin, plan: RestorePla
         table = table_of_text(planned.source)
         key = planned.moment.backup or listed_key(origin.holdings.home, table.name, table.uuid)
         with suppress(NoSuchObject):
-            return bool(await store.needed_key(key))
+            return bool(await store.needed_keys(key) - {PLAIN})
     return False

@@ -9,7 +9,6 @@ from prometheus_client import Gauge
 from admin.control.backups.home import Home
 from admin.control.encryption.account.accountant import Accountant
 from admin.control.encryption.account.history import KeyHistoryReconciler
-from admin.control.encryption.conversion_marker import ConversionMarker
 from admin.control.encryption.kms_copies import KmsCopies
 from admin.control.encryption.new_materials import renew_materials
 from admin.control.encryption.node_keys import why_key_is_lacking
@@ -90,7 +89,6 @@ class EncryptionFeature(Feature):
         self.reconcilers = (
             reconciler,
             KmsCopies(catalog, home, platform.deletion_clock),
-            ConversionMarker(catalog, home),
             KeyHistoryReconciler(catalog, secret_cipher, home),
         )
         states = reconciler.checks.states.values()

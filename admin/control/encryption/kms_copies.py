@@ -18,6 +18,7 @@ from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
 from datamodel.catalog.kms.rows import KmsKey
 from runtime.archive.formats import Damaged, encode_document, kms_copy_key
+from runtime.archive.identity import watch_identity
 from runtime.archive.listing import read_object
 from runtime.cluster.catalog import CatalogClient, update
 from runtime.objects.store import NoSuchObject, StoreError
@@ -45,6 +46,7 @@ class KmsCopies(Reconciler):
         # The copies in the store by key id: what this admin has written there, with its ETag, or else None.
         self._copies: dict[str, tuple[KmsKey, str] | None] = {}
         catalog.watch(KmsKey, self.schedule.wake)
+        watch_identity(catalog, self.schedule.wake)
         # This row changes when a sweep ends, which may mean that the real store is mounted again.
         catalog.watch(EncryptionRow, self.schedule.wake)
         catalog.watch(TableKeysRow, self.schedule.wake)

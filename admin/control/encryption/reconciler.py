@@ -526,24 +526,28 @@ class EncryptionReconciler(Reconciler):
         """
         if not all(disk.master_key_id for disk in row.disks.values()):
             # A node without a master key still writes plain objects to the store.
-            return replace(row, store_key_id="", refuses_plain=False)
+            return replace(row, store_key_id="", refuses_plain=False, refuses_unsigned=False)
+        all_sign = all(disk.signs for disk in row.disks.values())
+        row = replace(row, refuses_unsigned=row.refuses_unsigned and all_sign)
         given = {each.key_id for each in self._secret_cipher.master_keys()}
         has_store = self._home.given is not None
         # The last sweep had to skip objects under master keys that the admin lacked. If it has been given one of
         # those since, another sweep is due.
         is_swept = row.store_key_id == master_key_id and given.isdisjoint(row.lacking_key_ids)
         # Release 0.8.0 set `store_key_id` without proof and never set `refuses_plain`, so its result is checked
-        # by one more sweep.
-        if is_swept and (row.refuses_plain or not has_store):
+        # by one more sweep. Another one signs what the releases up to 1.0.0rc1 have written under table keys.
+        is_guarded = row.refuses_plain and row.refuses_unsigned == all_sign
+        if is_swept and (is_guarded or not has_store):
             return row
         if not has_store or (is_ready and master_key_id in given):
-            sweep = self._sweep((master_key_id, given))
+            sweep = self._sweep((master_key_id, given, all_sign))
             if sweep.is_done:
                 return replace(
                     row,
                     store_key_id=master_key_id,
                     lacking_key_ids=tuple(sorted(sweep.lacking_key_ids)),
                     refuses_plain=row.refuses_plain or has_store,
+                    refuses_unsigned=row.refuses_unsigned or (has_store and all_sign),
                 )
         # No sweep has ended. An empty `store_key_id` stays empty, since plain objects may be left.
         return row if is_swept else replace(row, store_key_id=row.store_key_id and SEVERAL_KEYS)

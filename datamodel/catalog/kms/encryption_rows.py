@@ -68,11 +68,13 @@ class DiskState:
         master_key_id: The master key that it needs to start; empty if none.
         generation: That of its last finished conversion; 0 while anything on it is plain.
         note: The message for operators: what the node is converting, or what holds it up.
+        signs: Whether the node's release signs the objects that it writes under table keys.
     """
 
     master_key_id: str = ""
     generation: int = 0
     note: str = ""
+    signs: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,8 @@ class EncryptionRow:
         troubles: Messages for operators about outages of key services, and changes of keys that are held up.
         refuses_plain: Whether a plain object in the cluster's folder of the store is damage. Only a sweep that
             has met every backup sets it, whereas release 0.8.0 set `store_key_id` for an absent store too.
+        refuses_unsigned: The same for an object under a table key that no master key has signed. Only a sweep
+            during which all storage nodes sign sets it.
     """
 
     is_on: bool = False
@@ -99,6 +103,7 @@ class EncryptionRow:
     troubles: tuple[str, ...] = ()
     version: int = 0
     refuses_plain: bool = False
+    refuses_unsigned: bool = False
 
 
 @dataclass(frozen=True, slots=True)

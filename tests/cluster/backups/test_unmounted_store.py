@@ -21,9 +21,7 @@ def test_nothing_is_backed_up_to_the_wrong_disk_and_all_restores_once_the_right_
     tmp_path,
 ):
     mount_point, disk = tmp_path / "mnt", tmp_path / "disk"
-    (tmp_path / "key").touch(0o600)
-    (tmp_path / "key").write_text("k" * 44)
-    flags = f"--backup-store={mount_point}/backups", f"--master-key-file={tmp_path}/key"
+    flags = (f"--backup-store={mount_point}/backups",)
     with running_cluster(tmp_path / "data", *flags) as cluster:
         db = cluster.client()
         db.create_table(**create_request("orders", "S"))

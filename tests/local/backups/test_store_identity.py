@@ -139,7 +139,7 @@ async def test_the_store_of_other_clusters_is_left_alone_and_a_new_cluster_joins
     theirs = tmp_path / "theirs"
     async with operated(theirs) as other:
         await with_backup(other, "sunday")
-    before = files(theirs)
+    before, their_markers = files(theirs), markers(theirs)
     async with kept(tmp_path) as cluster:
         await with_backup(cluster)
     async with kept(tmp_path, "theirs") as cluster:
@@ -148,7 +148,7 @@ async def test_the_store_of_other_clusters_is_left_alone_and_a_new_cluster_joins
     async with operated(theirs) as new:
         await new.done("restore", "sunday")
         assert await new.keys("orders") == ["a", "b"]
-    assert len(markers(theirs)) == 1
+    assert markers(theirs) == their_markers
 
 
 @on_loop

@@ -89,7 +89,7 @@ async def test_a_store_that_returns_with_older_objects_is_detected_and_swept_aga
         await cluster.admin.reconcile_now()
         assert await cluster.removable() == {OLD, first}
 
-        with unmounted(store):
+        with unmounted(store, keeps_marker=True):
             assert "it lacks the backup monday" in (await cluster.account())[OLD]["doubts"][0]
             assert await cluster.removable() == set()
         shutil.copytree(snapshot, store, dirs_exist_ok=True)
@@ -132,7 +132,7 @@ async def test_the_keys_of_a_lost_cluster_are_kept_for_its_backups(tmp_path):
         assert f"master key {OLD} is needed by:\n  other cluster: {lost.home}" in said
         cluster.give(OLD_KEY, THIRD_KEY, NEW_KEY)
         assert "backups that lie elsewhere" in (await cluster.account())[THIRD]["doubts"][0]
-        with unmounted(tmp_path / "store"):
+        with unmounted(tmp_path / "store", keeps_marker=True):
             account = await cluster.account()
             assert lost.home in account[OLD]["doubts"][0]
             assert await cluster.removable() == set()
@@ -178,7 +178,7 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
         with mutated([(cluster.admin.encryption._accountant, "_survey", None)]):
             assert "this admin has no --backup-store" in await doubt()
         (tmp_path / "store").rename(tmp_path / "away")
-        assert "does not exist" in await doubt()
+        assert "is not the cluster's backup store" in await doubt()
         (tmp_path / "away").rename(tmp_path / "store")
         for row, text in (
             (ClusterBackupRow("id", "nightly", 0, cluster.home), "backups are being made: nightly"),
@@ -192,11 +192,11 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
 
 @on_loop
 async def test_a_later_account_reads_only_the_objects_that_have_changed(tmp_path):
-    needed_key, read = EncryptedStore.needed_key, []
+    needed_keys, read = EncryptedStore.needed_keys, []
 
     async def counted(store, key):
         read.append(key)
-        return await needed_key(store, key)
+        return await needed_keys(store, key)
 
     async with keyed(tmp_path, OLD_KEY) as cluster:
         await cluster.table("orders")
@@ -206,6 +206,6 @@ async def test_a_later_account_reads_only_the_objects_that_have_changed(tmp_path
         await cluster.account()
         manifest = next((tmp_path / "store").glob("*/*/backups/*"))
         manifest.write_bytes(manifest.read_bytes())
-        with mutated([(EncryptedStore, "needed_key", counted)]):
+        with mutated([(EncryptedStore, "needed_keys", counted)]):
             await cluster.account()
         assert read == [manifest.relative_to(tmp_path / "store").as_posix()]

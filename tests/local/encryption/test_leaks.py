@@ -56,7 +56,7 @@ class Thief:
     async def opens_in_store(self):
         """Return the objects of the store, as it is now, that can be read."""
         opened = []
-        async for each in self._store.objects(""):
+        async for each in self._store.objects("us-east-1/"):
             with suppress(KeyMissing):
                 await self._store.get(each.key)
                 opened.append(each.key)

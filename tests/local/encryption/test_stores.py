@@ -119,11 +119,9 @@ async def test_old_backups_are_encrypted_afterwards_and_follow_the_master_key(tm
         assert await new.keys("orders") == ["a"]
 
 
-@pytest.mark.parametrize(
-    ("has_kms_key", "cause"), [(False, "holds another object"), (True, "another table's key")]
-)
+@pytest.mark.parametrize("has_kms_key", [False, True])
 @on_loop
-async def test_an_object_moved_to_another_name_is_reported_as_damaged(tmp_path, has_kms_key, cause):
+async def test_an_object_moved_to_another_name_is_reported_as_damaged(tmp_path, has_kms_key):
     async with encrypting(tmp_path) as cluster:
         await fill(cluster)
         await cluster.done("backup", "first")
@@ -133,7 +131,7 @@ async def test_an_object_moved_to_another_name_is_reported_as_damaged(tmp_path, 
         one.write_bytes((keyed if has_kms_key else default).read_bytes())
         ran = await cluster.quorate("backups", "--verify", "first")
         assert ran.code == 1
-        assert cause in ran.out + ran.err
+        assert "holds another object" in ran.out + ran.err
 
 
 @on_loop

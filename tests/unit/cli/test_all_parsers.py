@@ -108,7 +108,9 @@ def test_only_settings_get_new_variables(flags):
     for command, action in flags:
         name = environment_name(action)
         is_setting = name in settings and command.split()[-1] in (*PROCESSES, "up")
-        assert not name or is_setting or f"variable {command} {name}" in offered, "use typed_only"
+        # A new command finds its cluster as `status` does.
+        known = f"variable {command} {name}", f"variable quorate status {name}"
+        assert not name or is_setting or not offered.isdisjoint(known), "use typed_only"
 
 
 def test_every_duration_and_size_takes_units(flags):

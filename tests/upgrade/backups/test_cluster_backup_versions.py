@@ -37,7 +37,12 @@ def unpack(version, store):
 @on_loop
 async def test_a_backup_verifies_restores_and_says_what_it_does_not_hold(tmp_path, version):
     home = unpack(version, tmp_path)
-    async with operated(tmp_path, "--encryption=on", "--master-key", f"{NEW_KEY} {OLD_KEY}") as new:
+    keys = "--encryption=on", "--master-key", f"{NEW_KEY} {OLD_KEY}"
+    async with operated(tmp_path, *keys) as wary:
+        # It has a change of a table with a KMS key, which no release up to 1.0.0rc1 has signed.
+        refused = await wary.quorate("backups", "verify", "monday")
+        assert (refused.code, f"--trust-plain-backups {home}" in refused.out) == (1, True), refused
+    async with operated(tmp_path, *keys, "--trust-plain-backups", home) as new:
         verified = await new.quorate("backups", "verify", "monday")
         assert verified.code == 0, verified
         assert ("release 0.8.0 or older holds none" in verified.out) == (version == 1)

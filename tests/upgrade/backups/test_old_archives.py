@@ -8,6 +8,7 @@ import pytest
 from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.json_rows import table_of_text
 from runtime.archive import listing
+from runtime.archive.formats import home_in
 from runtime.archive.overlay import Overlay
 from tests.local.database import HERE, THERE, on_loop, started
 from tests.upgrade.backups.old_archive import ENCRYPTED, STORED
@@ -28,6 +29,11 @@ async def restore(db, backup):
     assert await db.router(THERE).catalog.wait_for(lambda view: not view.jobs, 60)
 
 
+def trusting(objects):
+    """Return the flag that vouches for these objects. They are plain, or their changes are not signed."""
+    return f"--trust-plain-backups={home_in(min(objects))}"
+
+
 def test_the_first_format_is_kept():
     assert STORED / "format-1.tar.xz" in ARCHIVES
 
@@ -37,11 +43,11 @@ def test_the_first_format_is_kept():
 async def test_moments_and_backups_hold_what_they_held(archive):
     objects = objects_in(archive)
     expected = json.loads(objects.pop("expected.json"))
-    async with started(f"--region={THERE}", *ENCRYPTED) as db:
+    async with started(f"--region={THERE}", *ENCRYPTED, trusting(objects)) as db:
         db.archive_store.content.update(objects)
         store = db._instance.regions[THERE].admin.encryption.store
         (home,) = await listing.homes(store, HERE)
-        (listed,) = await listing.archives(store, home)
+        (listed,) = await listing.archives(store, home, pytest.fail)
         assert table_of_text(listed.table).local_indexes[0].name == "by-l"
         cuts = db._instance.regions[THERE].admin.backups.cuts
         assert len(expected["moments"]) == 3
@@ -60,8 +66,9 @@ async def test_moments_and_backups_hold_what_they_held(archive):
 async def test_a_backup_whose_copy_began_again_holds_the_items_of_its_call(monkeypatch, undoes):
     if not undoes:
         monkeypatch.setattr(Overlay, "add_undone", lambda *_: None)
-    async with started(f"--region={THERE}", *ENCRYPTED) as db:
-        db.archive_store.content.update(objects_in(UNDONE / "version-3.tar.xz"))
+    objects = objects_in(UNDONE / "version-3.tar.xz")
+    async with started(f"--region={THERE}", *ENCRYPTED, trusting(objects)) as db:
+        db.archive_store.content.update(objects)
         store = db._instance.regions[THERE].admin.encryption.store
         (home,) = await listing.homes(store, HERE)
         (backup,) = await listing.backups(store, home)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.cluster_backups.stored import folder_of
-from admin.control.encryption.account.evidence import PLAIN, Evidence, StoreContents
+from admin.control.encryption.account.evidence import Evidence, StoreContents
 from admin.control.encryption.landmarks import StoreLacks, landmarks, unmet
 from admin.control.encryption.states import encryption_row
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
@@ -22,6 +22,7 @@ from datamodel.catalog.tables.encryption import BUILT_IN
 from proto.admin_pb2 import KeyAccount, KeyNeeds
 from runtime.archive.formats import home_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
+from runtime.encryption.forgeries import is_trusted
 from runtime.encryption.needs import (
     Kind,
     Need,
@@ -32,6 +33,7 @@ from runtime.encryption.needs import (
     tables_changing_keys,
     unfinished_copies,
 )
+from runtime.encryption.objects import PLAIN
 
 NAMES_MAX: Final = 1000
 """How many things of one kind are named for a key. The rest is counted, so that the answer fits a message."""
@@ -187,11 +189,12 @@ def store_troubles(view: CatalogView, evidence: Evidence) -> Iterator[str]:
     if evidence.store is None or not encryption_row(view).refuses_plain:
         return
     yield from _store_doubts(view, evidence)
-    places = evidence.store.outer.items()
+    # Until then, `PLAIN` may stand for the unsigned objects of an earlier release.
+    places = evidence.store.outer.items() if encryption_row(view).refuses_unsigned else ()
     if plain := some(
         place for place, keys in places if PLAIN in keys and home_in(place) == evidence.home
     ):
-        yield f"the backup store has plain objects, which may be forged, in {plain}"
+        yield f"the backup store has plain or unsigned objects, which may be forged, in {plain}"
 
 
 def refuted_claims(
@@ -205,7 +208,7 @@ def refuted_claims(
     places = {} if evidence.store is None else evidence.store.outer
     own = {place: keys for place, keys in places.items() if home_in(place) == evidence.home}
     convertible = set(evidence.given) - {master_key_id}
-    if evidence.trusted_home == evidence.home:
+    if is_trusted(evidence.home, evidence.trusted_home):
         convertible.add(PLAIN)
     row = encryption_row(view)
     if row.store_key_id == master_key_id and any(keys & convertible for keys in own.values()):

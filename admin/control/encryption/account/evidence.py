@@ -2,12 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
 
 from runtime.encryption.needs import Need
-
-PLAIN: Final = ""
-"""Stands among the keys of a place for objects that are not encrypted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +15,7 @@ class StoreContents:
 
     Attributes:
         homes: The folders of all clusters that have objects there.
-        outer: By place, the keys under which its objects are encrypted.
+        outer: By place, the keys that encrypt or sign its objects (`EncryptedStore.needed_keys`).
         inner: By place, the master keys of the secrets inside its objects.
         first_keys: As `Lookout.first_keys`.
     """
@@ -40,7 +36,7 @@ class Evidence:
         needs: The keys that disks and other regions say they need.
         doubts: Messages that say who has not answered, or not in full.
         store: None if it could not be read, which `doubts` then says. An admin without a store finds it empty.
-        trusted_home: The folder whose plain objects the operator vouches for, if any.
+        trusted_home: The value of `--trust-plain-backups`.
     """
 
     region: str

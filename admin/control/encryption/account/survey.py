@@ -126,8 +126,7 @@ class StoreSurvey:
         outer: frozenset[str] = frozenset()
         try:
             async with self._turns:
-                if (needed := await self._store.needed_key(key)) is not None:
-                    outer = frozenset({needed})
+                outer = await self._store.needed_keys(key)
                 return _Keys(outer, frozenset(await self._inner_keys(key)))
         except (NoSuchObject, ObjectChanged):
             await lookout.check_is_there()
