@@ -39,8 +39,8 @@ EMULATOR_SETTLE_S: Final = 1.0
 """The same at an emulator, which may accept a setting and ignore it."""
 RECOVERY_DAYS: Final = 35
 """The period of recovery at an endpoint that names none."""
-_LACKING: Final = (*UNKNOWN_OPERATION, "HTTP 500")
-"""How emulators answer an operation that they lack."""
+_LACKING: Final = (*UNKNOWN_OPERATION, "HTTP 500", "ResourceNotFoundException")
+"""How emulators answer an operation that they lack. moto has the last for the policy of any stream."""
 _OWN_TAGS: Final = "quorate:"
 """Begins the tags in which `quorate apply` keeps its record of one table."""
 
