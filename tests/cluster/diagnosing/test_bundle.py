@@ -257,6 +257,12 @@ def missing(files):
     return files["README.txt"].partition("Missing\n=======\n")[2].partition("\n\n")[0].splitlines()
 
 
+def test_the_log_itself_has_no_key_item_or_secret(scene):
+    log = scene.cluster.log_path.read_text().replace(f"in/{MARK}.json", "the name of an object")
+    data = {MARK[:-1], NUMBER, SECRET, "MARKED-VALUE", scene.split_point, scene.store.secret}
+    assert leaks(log.encode(), data | scene.operator.secrets) == set()
+
+
 def test_the_search_finds_planted_leaks(scene):
     assert MARK[:-1] in leaks(scene.cluster.log_path.read_bytes(), scene.secrets)
     assert scene.split_point in leaks(
