@@ -220,7 +220,12 @@ def main() -> None:
         certificates = access.prepare(directory)
         os.environ["AWS_CA_BUNDLE"] = str(certificates / "ca.crt")
         system = Quorate(
-            "cluster", *UNDIVIDED, "--auth=enforce", f"--tls={certificates}", "--routers=1"
+            "cluster",
+            *UNDIVIDED,
+            "--auth=enforce",
+            "--cluster-tls-mode=allow",
+            f"--tls={certificates}",
+            "--routers=1",
         )
         stack.callback(system.stop)
         system.start(directory)
