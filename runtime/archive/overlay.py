@@ -2,13 +2,17 @@
 
 Changes come in the order of time, and are needed in the order of keys. SQLite sorts them: in memory up to
 `CACHE_KIB`, beyond that in a temporary file that has no name. Calls block, and come one at a time from any thread.
+The bodies in it are encrypted under a key that only the overlay has. The items' keys are not: they give the order.
 """
 
+import secrets
 import sqlite3
 import weakref
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import count
 from typing import Final, NamedTuple
 
+from runtime.access.secret_cipher import KEY_SIZE
 from runtime.archive.formats import Change
 
 CACHE_KIB: Final = 16 << 10
@@ -16,6 +20,8 @@ PAGE_ROWS_MAX: Final = 5_000
 PAGE_BYTES_MAX: Final = 2 << 20
 HASHES_MAX: Final = 200_000
 """Maximum changed keys whose hashes are kept, in 15 MB. They spare SQLite the earlier changes of all other keys."""
+
+_NONCE_SIZE: Final = 12
 
 
 class Changed(NamedTuple):
@@ -45,6 +51,9 @@ class Overlay:
 
     def __init__(self, since_us: int) -> None:
         """Create an overlay for a period that begins after `since_us`."""
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
+
+        self._cipher, self._nonces = AESGCM(secrets.token_bytes(KEY_SIZE)), count()
         self._since_us = since_us
         self.is_empty = True
         self._hashes: set[int] = set()
@@ -66,14 +75,14 @@ class Overlay:
             database.executemany(
                 "INSERT INTO items VALUES (?1, 0, NULL, ?2, ?3) "
                 "ON CONFLICT (key) DO UPDATE SET new = ?2, time_us = ?3",
-                changes,
+                self._sealed(changes),
             )
 
     def add_undone(self, changes: Sequence[Change]) -> None:
         """Add the next changes after the period, each with the body before it. An item's first one counts."""
         with self._database as database:
             database.executemany(
-                "INSERT OR IGNORE INTO items VALUES (?1, 0, NULL, ?2, ?3)", changes
+                "INSERT OR IGNORE INTO items VALUES (?1, 0, NULL, ?2, ?3)", self._sealed(changes)
             )
 
     def add_earlier(self, changes: Sequence[Change]) -> None:
@@ -84,7 +93,7 @@ class Overlay:
         with self._database as database:
             database.executemany(
                 "UPDATE items SET has_old = 1, old = ? WHERE key = ?",
-                [(body, key) for key, body, _ in changes],
+                [(body, key) for key, body, _ in self._sealed(changes)],
             )
 
     def page(self, after: bytes, upto: bytes) -> tuple[list[Changed], bytes]:
@@ -94,7 +103,8 @@ class Overlay:
         cursor = self._database.execute(
             "SELECT * FROM items WHERE key > ? AND key <= ? ORDER BY key", (after, upto)
         )
-        for row in map(Changed._make, cursor):
+        for key, has_old, old, new, time_us in cursor:
+            row = Changed(key, has_old, self._opened(key, old), self._opened(key, new), time_us)
             rows.append(row)
             size += len(row.old or b"") + len(row.new or b"")
             if len(rows) >= PAGE_ROWS_MAX or size >= PAGE_BYTES_MAX:
@@ -102,3 +112,16 @@ class Overlay:
                 break
         cursor.close()
         return rows, upto
+
+    def _sealed(self, changes: Sequence[Change]) -> Iterator[Change]:
+        for key, body, time_us in changes:
+            if body is None:
+                yield key, None, time_us
+            else:
+                nonce = next(self._nonces).to_bytes(_NONCE_SIZE, "big")
+                yield key, nonce + self._cipher.encrypt(nonce, body, key), time_us
+
+    def _opened(self, key: bytes, sealed: bytes | None) -> bytes | None:
+        if sealed is None:
+            return None
+        return self._cipher.decrypt(sealed[:_NONCE_SIZE], sealed[_NONCE_SIZE:], key)

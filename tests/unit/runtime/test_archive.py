@@ -239,3 +239,13 @@ def test_an_overlay_closes_its_database_when_it_is_dropped():
     database = Overlay(0)._database
     with pytest.raises(sqlite3.ProgrammingError, match="closed"):
         database.execute("SELECT 1")
+
+
+def test_the_file_of_an_overlay_shows_no_item():
+    overlay = Overlay(5)
+    overlay.add([(b"a", b"MARKED new", 7), (b"c", None, 8)])
+    overlay.add_undone([(b"b", b"MARKED undone", 9)])
+    overlay.add_earlier([(b"a", b"MARKED old", 3)])
+    assert b"MARKED" not in overlay._database.serialize()
+    bodies = [(each.old, each.new) for each in overlay.page(b"", b"z")[0]]
+    assert bodies == [(b"MARKED old", b"MARKED new"), (None, b"MARKED undone"), (None, None)]
