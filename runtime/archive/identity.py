@@ -39,6 +39,11 @@ class NotedStore:
     place: str = ""
     trouble: str = ""
 
+    @property
+    def wanted_marker(self) -> str:
+        """The key that a store must have; one that none has while the admin refuses to take its store."""
+        return self.marker or (f"{MARKERS}*" if WAY_OUT in self.trouble else "")
+
     def row(self, version: int) -> SettingRow:
         """Return it as a row of the catalog."""
         return SettingRow(BACKUP_STORE, asdict(self), version)

@@ -1,4 +1,4 @@
-"""A cluster of release 1.0.0rc1 goes on archiving while it is upgraded, marks its store, and signs what is there."""
+"""A cluster of 1.0.0rc1 goes on archiving while it is upgraded, marks its store, and signs what is there."""
 
 import subprocess
 import sys

@@ -99,7 +99,8 @@ async def examine_processes(inspection: Inspection, marker: str = "") -> Examina
 
     async def delete_probe(process: Process) -> None:
         # Also after a write that failed: it may have taken effect.
-        if writing_of(process) is not None and process.role != ROUTER:
+        writing = writing_of(process)
+        if writing is not None and not writing.is_other and process.role != ROUTER:
             reports[process].deletion = await ask(process, DELETE_PROBES, StoreTrial)
 
     # Clocks come first and alone, because the probes would lengthen their round trips.

@@ -35,7 +35,7 @@ async def diagnose(
 
     async def examine() -> Examination:
         async with inspection:
-            return await examine_processes(inspection, noted_store(catalog.view).marker)
+            return await examine_processes(inspection, noted_store(catalog.view).wanted_marker)
 
     # Side by side, because a silent node and a silent catalog usually come together, and each takes a timeout.
     examination, is_up_to_date = await asyncio.gather(examine(), _is_up_to_date(catalog, timeout_s))

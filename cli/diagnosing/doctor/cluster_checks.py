@@ -178,7 +178,12 @@ def check_store(examination: Examination, _: Thresholds) -> Iterator[Verdict]:
             continue
         steps = {"write to": each.store, "list": report.listing, "delete from": report.deletion}
         failed = [(step, trial.error) for step, trial in steps.items() if trial and trial.error]
-        if failed:
+        if each.store.is_other:
+            advice = (
+                "Mount the cluster's store there, or give all processes the same --backup-store."
+            )
+            yield Finding(name, "its backup store is not the cluster's", advice, each.store.error)
+        elif failed:
             advice = (
                 "Check its --backup-store, the mount or the credentials, and its way to the store."
             )

@@ -75,10 +75,12 @@ class StoreTrial(Struct, frozen=True):
     Attributes:
         error: Why it failed, in the store's words; empty if it did not.
         numbers: The processes whose objects of this run were written, or were seen in a listing.
+        is_other: Whether the store lacks the cluster's marker, so that it was not tried.
     """
 
     error: str = ""
     numbers: tuple[int, ...] = ()
+    is_other: bool = False
 
 
 class Measurements(Struct, frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ from typing import Final
 
 from runtime.archive.identity import wrong_store
 from runtime.inspection.checkup.measurements import Question, StoreTrial
-from runtime.objects.markers import markers_in
+from runtime.objects.markers import WrongStore, markers_in
 from runtime.objects.store import ObjectStore, StoreError, StoreUnavailable
 
 PREFIX: Final = "doctor-probe-"
@@ -87,4 +87,6 @@ async def _tried(work: Awaitable[list[int]], question: Question) -> StoreTrial:
     except TimeoutError:
         return StoreTrial(f"no answer within {question.timeout_s:g} s")
     except StoreError as error:
-        return StoreTrial(str(error) or type(error).__name__)
+        return StoreTrial(
+            str(error) or type(error).__name__, is_other=isinstance(error, WrongStore)
+        )

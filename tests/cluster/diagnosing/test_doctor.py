@@ -154,7 +154,7 @@ def test_nothing_is_found_on_a_sound_cluster_and_then_each_of_eight_faults(
         planted = {
             ("sync", FIRST): "one in ten syncs takes",
             ("file-system", SECOND): "its data directory is on tmpfs",
-            ("store", SECOND): "its backup store is not the one that the other processes use",
+            ("store", SECOND): "its backup store is not the cluster's",
             ("round-trips", FIRST): "a round trip to",
             ("clocks", "router-1"): "ahead of the others",
             ("certificates", "router-1"): "its endpoint certificate expires in 5 days",
