@@ -30,7 +30,7 @@ def names_in(module):
         match node:
             case ast.BinOp(op=ast.Div(), right=name):
                 pass
-            case ast.Call(func=ast.Attribute(attr="_store"), args=[name, _]):
+            case ast.Call(func=ast.Attribute(attr="_store" | "_store_checksummed"), args=[name, _]):
                 pass
             case _:
                 continue
