@@ -3,6 +3,7 @@
 import argparse
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -75,14 +76,26 @@ def check_held_encryption(flags: argparse.Namespace, data_dir: Path, nodes: Sequ
         CannotStart: Plain data would stay plain, or a new master key would be made beside encrypted data.
     """
     founded = list(filter(cluster_id_of, nodes))
-    is_encrypted = any(os.path.exists(node / _DISK_KEYS) for node in founded)
-    if is_encrypted and not has_master_key(flags) and not (data_dir / MASTER_KEY_FILE).exists():
+    key_files = [node / _DISK_KEYS for node in founded if os.path.exists(node / _DISK_KEYS)]
+    if key_files and not has_master_key(flags) and not (data_dir / MASTER_KEY_FILE).exists():
         raise CannotStart(
-            f"{shown_path(data_dir)} is encrypted, and has no {MASTER_KEY_FILE}: name the file of its master key "
-            "with --master-key-file"
+            f"{shown_path(data_dir)} is encrypted under {_name_of_key(key_files)}, and has no {MASTER_KEY_FILE}: "
+            "name that key's file with --master-key-file"
         )
-    if flags.encryption == ON and founded and not is_encrypted:
+    if flags.encryption == ON and founded and not key_files:
         raise CannotStart(
             f"{shown_path(data_dir)} holds a plain cluster, and --encryption on is only for new ones: start "
             "without that flag, and run `quorate encryption on`"
         )
+
+
+def _name_of_key(key_files: Sequence[Path]) -> str:
+    """Name the master key of some disks, by its id if one of their files tells it."""
+    from raft.group import NewerRelease  # only a start that fails needs these
+    from storagenode.data_directory import DamagedDirectory
+    from storagenode.encryption.key_file import decode_key_file
+
+    for file in key_files:
+        with suppress(OSError, DamagedDirectory, NewerRelease):
+            return f"the master key {decode_key_file(file.read_bytes()).master_key_id}"
+    return "a master key"
