@@ -1,6 +1,7 @@
 """An item's history, and putting a version back."""
 
 import json
+import time
 from urllib.parse import quote
 
 from playwright.sync_api import expect
@@ -75,6 +76,24 @@ def test_a_version_is_put_back_unless_the_item_has_changed(console, server, dyna
     expect(versions(page)).to_have_count(4)
     expect(page.get_by_text("Put back the version of")).to_be_visible()
     assert stored(dynamodb, "remembered") == [first]
+
+
+def test_a_version_that_has_expired_is_not_put_back(console, server, dynamodb):
+    expired, live = (key("a") | {"until": {"N": str(int(time.time()) + s)}} for s in (-60, 3600))
+    recoverable(server, dynamodb, "expiring", expired)
+    for item in (live | {"n": {"N": "1"}}, live):
+        dynamodb.put_item(TableName="expiring", Item=item)
+    expiry = {"Enabled": True, "AttributeName": "until"}
+    dynamodb.update_time_to_live(TableName="expiring", TimeToLiveSpecification=expiry)
+    page = console.open(history_of("expiring", key("a")))
+    expect(versions(page)).to_have_count(3)
+    dialog = put_back_dialog(page, 2)
+    press(dialog, "Put back")
+    expect(dialog.get_by_role("alert")).to_contain_text("time to live has passed")
+    assert stored(dynamodb, "expiring") == [live]
+    press(dialog, "Cancel")
+    submit(put_back_dialog(page, 1), "Put back")
+    assert stored(dynamodb, "expiring") == [live | {"n": {"N": "1"}}]
 
 
 def test_a_deleted_item_is_found_by_its_key_and_comes_back(console, server, dynamodb):

@@ -15,6 +15,8 @@ const VERSIONS_AT_ONCE = 20;
 /** More differences of one version would bury the others. The version's dialog has the whole item. */
 const DIFFERENCES_MAX = 30;
 const VALUE_ROOM = 160;
+/** Time to live ignores a time that is older than five years. */
+const EXPIRED_S_MAX = 5 * 365 * 86400;
 
 /** By event: its badge's tone and text. The last two are no writes. */
 const EVENTS = {
@@ -61,8 +63,17 @@ async function readOn(table, keyText, history, wanted, onPage, options) {
   return history;
 }
 
+/** Throw if time to live would delete this item at once (`datamodel/items/time_to_live.py`). */
+async function refuseExpired(table, item) {
+  const { TimeToLiveDescription: expiry } = await dynamodb("DescribeTimeToLive", { TableName: table.TableName });
+  const age = Date.now() / 1000 - Number(item[expiry.AttributeName]?.N);
+  if (expiry.TimeToLiveStatus.startsWith("ENABL") && age >= 0 && age <= EXPIRED_S_MAX)
+    throw new Error("This version's time to live has passed, so the item would be deleted within seconds. Nothing was written.");
+}
+
 /** Make the item `wanted`, on the condition that it is still exactly `newest` (`datamodel/expressions/digests.py`). */
 async function putBack(table, key, newest, wanted) {
+  if (wanted.item) await refuseExpired(table, wanted.item);
   const request = {
     TableName: table.TableName,
     ...(wanted.item ? { Item: wanted.item } : { Key: key }),
