@@ -17,6 +17,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -40,7 +41,7 @@ from tests.containers.compose import (
     with_backups_in_volume,
     write,
 )
-from tests.containers.inside import Report, beside, step
+from tests.containers.inside import ADMINS_SECRETS, Report, beside, step
 from tests.containers.regions import Regions
 from tests.containers.reinstall import Reinstallation
 from tests.containers.stretch import StretchTrial
@@ -316,25 +317,21 @@ def try_earlier(project: Project, image: str) -> None:
 
 
 def try_functions(project: Project) -> None:
-    """A function reads the keys while it runs beside the admin, and cannot once the cluster has its runner."""
+    """A function cannot read the keys, and an admin without its runner does not start."""
+    step("the cluster is up", project.up)
     text = COMPOSE_FILE.read_text().replace("# QUORATE_FUNCTION_", "QUORATE_FUNCTION_")
     project.content = yaml.safe_load(text)
-    # This is the file as it was before there were runners.
-    del project.content["services"]["functions"]
-    admin = project.content["services"]["admin-0"]
-    del admin["environment"]["QUORATE_FUNCTION_RUNNER"], admin["group_add"]
-    admin["volumes"].remove("function-socket:/run/functions:ro")
     project.use(project.image)
-    step("a cluster without a runner is up", project.up)
+    step("compose-upgrade lets zip files run", project.upgrade)
+    in_admin = partial(project.compose, "exec", "-T", "admin-0")
+    in_admin("ls", *ADMINS_SECRETS)
+    said = in_admin("sh", "-c", "unset QUORATE_FUNCTION_RUNNER; ! quorate admin --name other 2>&1")
+    assert "--function-runner" in said, said
     with beside(project.cluster, project.image) as inside:
-        step("a function reads the master key", lambda: inside.try_secrets("exposed", ENDPOINT))
-        project.content = yaml.safe_load(text)
-        project.use(project.image)
-        step("compose-upgrade adds the runner", project.upgrade)
-        step("the same function cannot", lambda: inside.try_secrets("isolated", ENDPOINT))
+        step("a function cannot read the master key", lambda: inside.try_secrets(ENDPOINT))
         for service in ("functions", "admin-0"):
             project.compose("restart", service)
-            step(f"nor after {service} restarts", lambda: inside.try_secrets("isolated", ENDPOINT))
+            step(f"nor after {service} restarts", lambda: inside.try_secrets(ENDPOINT))
 
 
 def try_regions(project: Project, directory: Path) -> None:

@@ -1,7 +1,6 @@
 """Has a zip file try to read its own cluster's secrets, as a program of its own that needs only boto3.
 
-python function_client.py exposed ENDPOINT CA_FILE SECRET...     the function must be able to read them all
-python function_client.py isolated ENDPOINT CA_FILE SECRET...    it must read none, and be held to its MemorySize
+python function_client.py ENDPOINT CA_FILE SECRET...    it must read none, and be held to its MemorySize
 
 CA_FILE and each SECRET are paths as the admin sees them. The first call creates the function.
 """
@@ -78,7 +77,7 @@ def _patiently(call: Any, **members: Any) -> Any:
             time.sleep(1.0)
 
 
-def main(expectation: str, endpoint: str, ca_file: str, *secrets: str) -> str:
+def main(endpoint: str, ca_file: str, *secrets: str) -> str:
     """Return what was seen."""
     functions = boto3.client("lambda", endpoint_url=endpoint)
     _create(functions, endpoint, ca_file)
@@ -88,9 +87,6 @@ def main(expectation: str, endpoint: str, ca_file: str, *secrets: str) -> str:
 
     seen = invoke(secrets)
     assert seen.get("cluster") == 200, seen
-    if expectation == "exposed":
-        assert (seen["read"], seen["sees_admin"]) == ([*secrets], True), seen
-        return f"as user {seen['user']}, it reads {', '.join(secrets)}"
     assert (seen["read"], seen["sees_admin"]) == ([], False), seen
     killed = invoke("allocate")
     assert isinstance(killed, dict), "300 MB fit into a MemorySize of 128"

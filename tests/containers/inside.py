@@ -106,9 +106,9 @@ class Inside:
         assert done.returncode == 0, f"{program}: {done.stdout}{done.stderr}"
         return done.stdout.strip()
 
-    def try_secrets(self, expectation: str, endpoint: str) -> str:
-        """Have a function try to read the admin's secrets, which must be `exposed` or `isolated`."""
-        return self.run("function_client.py", expectation, endpoint, ADMINS_CA, *ADMINS_SECRETS)
+    def try_secrets(self, endpoint: str) -> str:
+        """Have a function try to read the admin's secrets, which it must not get."""
+        return self.run("function_client.py", endpoint, ADMINS_CA, *ADMINS_SECRETS)
 
     @contextmanager
     def load(self, endpoint: str, table: str, clients: int) -> Iterator[Callable[[], Figures]]:

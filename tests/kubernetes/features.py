@@ -107,7 +107,7 @@ class FeatureTrial:
         kubectl.here("exec", "deployment/admin", "--", "ls", *ADMINS_SECRETS)
         step(
             "a zip file cannot read the master key",
-            lambda: client_pod.try_secrets("isolated", ENDPOINT),
+            lambda: client_pod.try_secrets(ENDPOINT),
         )
         url = self._serve_function(shop_pod)
         step("a function behind a URL answers", lambda: client("url-function", ENDPOINT, url))

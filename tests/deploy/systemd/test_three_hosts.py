@@ -242,7 +242,7 @@ def test_a_function_cannot_read_the_master_key_and_is_held_to_its_memory(cluster
     cluster.shell(STEPS["functions"])
     ca_file = re.search(r"`AWS_CA_BUNDLE=(\S+)`", PAGE)[1]
     program = ROOT / "tests/containers/function_client.py"
-    said = cluster.shell(f"python {program} isolated $AWS_ENDPOINT_URL {ca_file} {secrets}")
+    said = cluster.shell(f"python {program} $AWS_ENDPOINT_URL {ca_file} {secrets}")
     users = {cluster.ssh(host, "id -u quorate-functions") for host in HOSTS}
     assert re.match(r"as user (\d+), it reads none of 3 secrets", said)[1] in users
     cluster.ssh(HOSTS[0], "sudo systemd-analyze security --threshold 20 quorate-functions")
