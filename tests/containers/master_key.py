@@ -3,29 +3,40 @@
 import re
 
 from tests.cluster.harness import wait_until
-from tests.containers.manual import REMINDER, Shell, blocks_of
+from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
 
-ARRIVED_S = 20.0
+ARRIVED_S = 30.0
 """Less than a kubelet takes by itself to hand a pod its changed Secret."""
 
 
-def change_master_key(shell: Shell, deployment: str, in_admin: str) -> None:
-    """`deployment` names the page's block that defines `secrets`. `in_admin` runs a command beside an admin."""
+def master_key_id(shell: Shell, in_admin: str) -> str:
+    """Return the id of the key that the cluster is encrypted under. `in_admin` runs a command beside an admin."""
+    said = shell.run(f"{in_admin} quorate encryption")
+    return str(re.findall(r"encrypted under the master key (\w+)", said)[0])
 
-    def has_key(count: int) -> bool:
-        return shell.run(f"{in_admin} grep -c . /secrets/process/master.key") == str(count)
 
+def change_master_key(shell: Shell, deployment: str, in_admin: str) -> str:
+    """Return the new key's id. The saved copy then has both keys, and the cluster only the new one.
+
+    `deployment` names the page's block that defines `secrets`.
+    """
+
+    def wait_for_keys(count: int) -> None:
+        script = f"{in_admin} sort -u /secrets/process/master.key | wc -l"
+        wait_until(lambda: shell.run(script) == str(count), ARRIVED_S, f"{count} keys", 1.0)
+
+    old = master_key_id(shell, in_admin)
+    remove = f"secrets run quorate auth remove-master-key master.key {old}"
     shell.run(blocks_of("access/deployments.md", "step")[deployment])
     shell.run("secrets run quorate auth new-master-key master.key")
-    wait_until(lambda: has_key(2), ARRIVED_S, "the new key arrives", 1.0)
-    for command in ("backup second", "auth rotate-master-key"):
+    wait_for_keys(2)
+    for command in ("backup early", "auth rotate-master-key"):
         assert REMINDER in shell.refusal(f"{in_admin} quorate {command}")
-    shell.run("(umask 077; set -C; secrets save >second.json)")
-    (old,) = re.findall(r"under the master key (\w+)", shell.run(f"{in_admin} quorate encryption"))
-    remove = f"secrets run quorate auth remove-master-key master.key {old}"
+    shell.run(f"secrets save >{SAVED_COPY}")
     assert "run `quorate auth rotate-master-key` first" in shell.refusal(remove)
     shell.run(f"{in_admin} quorate auth rotate-master-key")
-    shell.run(f"{in_admin} quorate backup second")
-    # The lost cluster's backups lie in the same store.
-    assert "other cluster" in shell.refusal(remove)
-    assert has_key(2)
+    shell.run(remove)
+    wait_for_keys(1)
+    new = master_key_id(shell, in_admin)
+    assert new != old
+    return new

@@ -13,7 +13,7 @@ from tests.containers.checkouts import Checkouts
 from tests.containers.compose import COMPOSE_FILE, ENDPOINT, derived, load, write
 from tests.containers.inside import beside, step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell
-from tests.containers.master_key import change_master_key
+from tests.containers.master_key import change_master_key, master_key_id
 from tests.containers.upgrading import (
     SCHEDULE,
     Earlier,
@@ -49,6 +49,7 @@ class Reinstallation(Checkouts):
             assert REMINDER not in first.run(self._steps["save"] + self._steps["connect"])
             status = first.run("docker compose exec -T admin-0 quorate status")
             assert "encrypted under the master key" in status, status
+            key_id = change_master_key(first, "compose", IN_ADMIN)
             step("the manual: written", lambda: self._use(first, "write", *site))
             step("the manual: the secrets are lost and loaded", lambda: self._lose_secrets(first))
             step("the manual: backed up", lambda: self._follow(first, "backup"))
@@ -59,10 +60,7 @@ class Reinstallation(Checkouts):
             step("the manual: restored", lambda: self._follow(second, "prepare", "restore"))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read", *site))
-            step(
-                "the manual: a new master key",
-                lambda: change_master_key(second, "compose", IN_ADMIN),
-            )
+            assert master_key_id(second, IN_ADMIN) == key_id
 
     def _lose_secrets(self, shell: Shell) -> None:
         """Data without its secrets gets no new ones, so the saved copy can still be loaded."""

@@ -204,6 +204,17 @@ def test_a_saved_copy_gives_empty_volumes_the_same_secrets(authority, store, tmp
     assert not reminder(authority, {})
 
 
+def test_a_cluster_from_a_saved_copy_begins_under_its_newest_master_key(authority, store, tmp_path):
+    authority.run(["quorate", "auth", "new-master-key", "master.key"], os.environ)
+    old, new = authority.files()["master.key"].split()
+    assert store.read("storagenode")["master.key"].split() == [old, new]
+    copy = saved_copy(authority)
+    empty(tmp_path, *BUNDLES, "authority")
+    authority.load(copy)
+    for role in ("storagenode", "router", "admin"):
+        assert store.read(role)["master.key"].split() == [new, old, new]
+
+
 def test_a_loaded_copy_counts_as_saved_however_it_was_taken(authority, store, tmp_path):
     copy = json.dumps(authority.files())
     empty(tmp_path, *BUNDLES, "authority")

@@ -12,7 +12,7 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.containers.compose import free_ports
 from tests.containers.inside import step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
-from tests.containers.master_key import change_master_key
+from tests.containers.master_key import change_master_key, master_key_id
 from tests.containers.upgrading import (
     SCHEDULE,
     Earlier,
@@ -111,6 +111,7 @@ class Reinstallation:
                 first.run(self._steps["name-store"].replace(EXAMPLE_ENDPOINT, store.endpoint))
                 files["s3.env"] = (first.folder / "s3.env").read_text()
             step(f"the manual: installed ({self._install})", lambda: self._install_first(first))
+            key_id = change_master_key(first, "kubernetes", IN_ADMIN)
             step("the manual: written", lambda: self._use(first, "write"))
             step("the manual: backed up", lambda: self._follow(first, "backup"))
             step("the manual: the namespace is deleted", lambda: self._delete(first))
@@ -120,10 +121,7 @@ class Reinstallation:
             step("the manual: installed again, restored", lambda: self._follow(second, *again))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read"))
-            step(
-                "the manual: a new master key",
-                lambda: change_master_key(second, "kubernetes", IN_ADMIN),
-            )
+            assert master_key_id(second, IN_ADMIN) == key_id
 
     def _images(self) -> set[str]:
         pods = self._kubectl.items("pods", "--namespace", NAMESPACE)

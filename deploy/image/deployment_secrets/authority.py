@@ -54,7 +54,9 @@ def bundles_of(
     def process(prefix: str, role: str) -> Files:
         # The hold comes before the key that it is about. A process starts once it sees `stage`, so that comes last.
         hold = {} if role == "storagenode" else {HOLD: why_unsaved(files, save_command)}
-        return tls(f"{prefix}certs/{role}") | hold | take(f"{prefix}master.key", "stage")
+        last = take(f"{prefix}master.key", "stage")
+        last["master.key"] = _for_processes(last["master.key"], files)
+        return tls(f"{prefix}certs/{role}") | hold | last
 
     if take("stage")["stage"].strip() not in STAGES:
         raise Refused(f"the stage must be one of {', '.join(STAGES)}")
@@ -97,6 +99,16 @@ def why_unsaved(files: Files, save_command: str) -> str:
         "Run this with a new file name, and keep the file on another machine: "
         f"(umask 077; set -C; {save_command} >{COPY_FILE})"
     )
+
+
+def _for_processes(master_keys: str, files: Files) -> str:
+    """Repeat the newest key at the top, once it is saved.
+
+    A new cluster begins under the first key. In a copy that was saved for a rotation, that one may have leaked.
+    """
+    *older, newest = master_keys.split()
+    is_repeated = older and _digest(newest) in files.get(SAVED, "").split()
+    return f"{newest}\n{master_keys}" if is_repeated else master_keys
 
 
 def _as_saved(files: Files) -> Files:
