@@ -191,6 +191,7 @@ class Router:
             access=access,
             archive_store=self._archive_store(options, platform, access.table_keys),
             backup_hold=platform.backup_hold,
+            is_in_memory=platform.is_in_memory,
             history=history,
             count_event=self.measures.count,
             dax=options.dax,

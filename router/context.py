@@ -269,6 +269,7 @@ class Services:
         authorise: Asked before a table is opened for somebody (`tables`); None: everybody may do everything.
         access: The mode, the identities, and the observers of refusals.
         archive_store: Where archives and backups lie; None: nowhere. `backup_hold` says why none may begin.
+        is_in_memory: Whether the cluster keeps neither data nor backups on a disk.
         count_event: Adds an event that belongs to no table to its series.
         history: Metrics and other records of the past.
         admin_line: Asks the acting admin for the console.
@@ -306,6 +307,7 @@ class Services:
     authorise: Authorise | None = None
     archive_store: ObjectStore | None = None
     backup_hold: Callable[[], str] = str
+    is_in_memory: bool = False
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     dax: DaxOptions = field(default_factory=DaxOptions)

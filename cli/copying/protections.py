@@ -85,6 +85,10 @@ class _Side:
     def encrypts(self) -> bool:
         return self.endpoint.is_aws or self._hello.get("encrypts") is True
 
+    @property
+    def stores_plainly(self) -> bool:
+        return not (self.encrypts or self._hello.get("is_in_memory") is True)
+
     def ask(self, operation: str, request: Members, client: Endpoint | None = None) -> Members:
         """Return the answer to a question; an empty one from an emulator that lacks the operation."""
         lacking = _LACKING if self.is_emulator else ()
@@ -251,7 +255,7 @@ class Protections:
             yield Gap(Setting.AUTHENTICATION, "the check of signatures and policies", reason)
 
     def _encryption(self, table: Members, there: Members | None) -> Iterable[Gap]:
-        if self._moves_items and self._source.encrypts and not self._target.encrypts:
+        if self._moves_items and self._source.encrypts and self._target.stores_plainly:
             reason = (
                 "the target does not say that it encrypts: a Quorate needs `quorate encryption on`"
             )

@@ -71,6 +71,7 @@ class Instance:
             machine,
             wall_clock=self.now,
             has_shared_clock=True,
+            is_in_memory=flags.data_dir is None and not store,
             network=network,
             stretch_network=network,
             grpc_server=grpc.server,

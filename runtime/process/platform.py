@@ -74,6 +74,7 @@ class Platform:
         are_deletions_paused: Whether nothing may be deleted for its age now (`runtime.clocks.deletion_pause`).
         boot_clock: Monotonic seconds that go on while the machine sleeps; None: `now` does.
         has_shared_clock: Whether all of the cluster runs in this process, on this one wall clock.
+        is_in_memory: Whether the cluster keeps neither data nor backups on a disk.
         random_bytes: Returns the given number of random bytes.
         cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         process_cpu_seconds: CPU time that all threads have used; likewise.
@@ -106,6 +107,7 @@ class Platform:
     are_deletions_paused: Callable[[], bool] = lambda: False
     boot_clock: Callable[[], float] | None = None
     has_shared_clock: bool = False
+    is_in_memory: bool = False
     random_bytes: Callable[[int], bytes]
     cpu_seconds: Callable[[], float] = lambda: 0.0
     process_cpu_seconds: Callable[[], float] = lambda: 0.0

@@ -32,6 +32,7 @@ async def _hello(_request: None, call: ServiceCall) -> dict[str, Any]:
         "mode": services.access.mode.value,
         "skipped_s": skipped_s,
         "encrypts": is_encrypting(services.catalog.view),
+        "is_in_memory": services.is_in_memory,
     }
 
 

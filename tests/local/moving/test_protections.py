@@ -31,10 +31,11 @@ def denying(user, arn, action="dynamodb:*"):
 
 
 @pytest.fixture(scope="module")
-def servers():
+def servers(tmp_path_factory):
     with ExitStack() as stack:
         flags = "--auth=enforce", "--encryption=on"
-        yield [stack.enter_context(local(*each)) for each in (flags, flags, ())]
+        bare = ("--data-dir", tmp_path_factory.mktemp("bare"))
+        yield [stack.enter_context(local(*each)) for each in (flags, flags, bare)]
 
 
 class Sides:
@@ -249,6 +250,13 @@ def test_a_server_that_encrypts_nothing_gets_items_only_with_its_flag(sides, way
     assert sides.err.endswith("give --leave-out encryption\n")
     assert sides.bare.client().list_tables()["TableNames"] == []
     assert sides.run(*words, "--leave-out=encryption", to=sides.bare) == 0
+
+
+def test_a_server_in_memory_leaves_nothing_plain_on_a_disk(sides):
+    sides.create()
+    with local() as memory:
+        assert sides.run("copy", "--leave-out=authentication", to=memory) == 0, sides.err
+        assert memory.client().scan(TableName="orders")["Items"] == [ITEM]
 
 
 def expire_by(client, attribute):
