@@ -127,7 +127,16 @@ async def test_a_key_that_may_not_delete_backs_up_and_restores_all(server, new_b
             assert archive_of(db).trouble == ""
             assert await restored(db) == "abcdefghi"
             await site.done("backup", "whole")
-            await site.done("restore", "--table", "items", "--backup", "whole", "--to", "again")
+            await site.done(
+                "restore",
+                "--table",
+                "items",
+                "--backup",
+                "whole",
+                "--to",
+                "again",
+                "--without-protection",
+            )
             await site.until(lambda view: not view.jobs)
             await site.done("backups", "verify")
             assert metric(db, "quorate_admin_archive_delete_failures_total") >= 1
