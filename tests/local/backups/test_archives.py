@@ -186,7 +186,8 @@ async def test_the_store_keeps_the_period_and_the_backups_and_nothing_else():
         await db.on_table("DeleteTable")
         rows = admin_of(db).catalog.view.rows(ArchiveRow)
         await passes_until(db, lambda: not rows)
-        assert [key.partition("/")[0] for key in content] == ["store-identity"]
+        kept = ("store-identity/", "/access")
+        assert [key for key in content if not any(each in key for each in kept)] == []
 
 
 @on_loop

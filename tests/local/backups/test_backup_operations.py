@@ -240,7 +240,8 @@ def test_another_region_restores_backups_and_times_from_the_store(world):
 
 def test_another_region_does_not_take_an_older_time_for_a_damaged_latest_one(world):
     content = world.database.archive_store.content
-    newest = max(key for key in content if "/progress/" in key)
+    uuid = world.ok("DescribeTable", TableName="source")["Table"]["TableId"]
+    newest = max(key for key in content if uuid in key and "/progress/" in key)
     later = newest.rpartition("/")[0] + "/" + "9" * 20
     content[later] = content[newest][:-1]
     try:

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from datamodel.catalog.backups.rows import ArchiveRow
 from runtime.process import stores
 from runtime.process.stores import open_store
 from tests.local.backups.operators import operated
@@ -138,6 +139,12 @@ async def test_a_key_that_may_not_delete_backs_up_and_restores_all(server, new_b
                 "--without-protection",
             )
             await site.until(lambda view: not view.jobs)
+            rows = site.admin.catalog.view.rows(
+                ArchiveRow
+            ).values()  # the new table has recovery on too
+            await passes_until(
+                db, lambda: all(any(w.latest_us for w in r.windows) for r in rows if r.period_days)
+            )
             await site.done("backups", "verify")
             assert metric(db, "quorate_admin_archive_delete_failures_total") >= 1
 

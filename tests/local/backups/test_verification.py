@@ -222,7 +222,10 @@ async def test_a_failed_read_back_fails_the_command_and_shows_everywhere(tmp_pat
     async with operated(tmp_path) as site:
         db, shared = site.database, nodes[0].store
         await recoverable(db)
-        nodes[0].store = own_disk = MemoryStore()
+        own_disk = MemoryStore()  # like an older copy of the store, it passes for the store
+        for path in tmp_path.rglob("sentinel"):
+            own_disk.content[path.relative_to(tmp_path).as_posix()] = path.read_bytes()
+        nodes[0].store = own_disk
         await db.put("d")
         await passes_until(db, lambda: metric(db, FAILURES) == 1 and archive_of(db).trouble)
         ran = await site.quorate("backups", "verify", "items")
