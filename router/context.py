@@ -97,7 +97,6 @@ REPORTS_MAX = 100
 Reply: TypeAlias = Callable[[int, bytes], None]
 _Found = TypeVar("_Found")
 
-
 Dispatch: TypeAlias = Callable[[str, bytes, RequestContext, Reply], None]
 """How a transport passes requests on: operation, body, context, and a reply that is called exactly once, now or
 later, on the same loop (`dispatch.Dispatcher.dispatch`)."""
@@ -111,8 +110,7 @@ class Caller(Protocol):
         operation: Name of the operation; `datamodel.api.operations` says of clients' operations whether they read,
             write or manage.
         request: The request, of the operation's type. For PartiQL operations the statement (`datamodel.partiql`),
-            or
-            all statements of a transaction, once they have been read.
+            or all statements of a transaction, once they have been read.
         context: What the transport knows of the caller.
     """
 

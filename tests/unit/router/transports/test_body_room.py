@@ -196,7 +196,8 @@ def test_answers_without_an_operation_release_the_budget_too():
         for data, status in (
             (request(BODY, Content_Type="text/plain"), 404),
             (request(BODY).replace(b"POST", b"OPTIONS", 1), 404),
-            (request(BODY, Origin="http://x").replace(b"POST", b"OPTIONS", 1), 200),
+            (request(BODY, Origin="http://localhost").replace(b"POST", b"OPTIONS", 1), 200),
+            (request(BODY, Origin="http://stranger.example"), 403),
             (request(BODY, Content_Encoding="gzip"), 400),
         ):
             client.send(data)
