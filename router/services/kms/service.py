@@ -24,8 +24,9 @@ from runtime.access.secret_cipher import DecryptionError, KeyringLocked
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WritePlan
 from runtime.cluster.catalog_view import CatalogView
 
-ATTEMPTS_MAX: Final = 10
-"""Attempts at an operation whose write conflicts. Clients may change one key from several routers at once."""
+ATTEMPTS_MAX: Final = 20
+"""Attempts at an operation whose write conflicts. Clients may change one key from several routers at once, and
+an admin writes it once more for each new material."""
 COPY_WAIT_S: Final = 5.0
 """How long the answer to an operation that makes key material waits until an admin has put that into the store."""
 
