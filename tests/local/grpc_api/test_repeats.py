@@ -93,6 +93,7 @@ def test_nothing_is_repeated_past_its_deadline(operation, outcome, error):
 
 def test_unprocessed_writes_and_keys_are_sent_again():
     batch, key = Batch("t", ["k"], 100), {"k": {"N": "2"}}
+    batch.is_holding = True
     for number in (1, 2):
         play(batch.add("PutRequest", "Item", {"k": number}))
     left = {"t": [{"PutRequest": {"Item": key}}]}
