@@ -226,7 +226,7 @@ def test_a_node_that_was_slow_is_passed_over_for_a_while_even_in_the_preferred_z
         sick.added_sync_s = 0.5
         assert here.world.run(here.world.now + HANDED_OVER_S, lambda: not leads(sick))
         sick.added_sync_s = 0.0
-        # The next probe shows that the disk is well, and the evidence then takes as long to go as it took to gather.
+        # The next probe finds the disk well. The evidence then takes as long to go as it took to gather.
         well_s = judgement.SETTLED_S + judgement.SLOW_AFTER_S
         assert not here.world.run(here.world.now + well_s, lambda: leads(sick))
         assert passed_over(here) == {sick.name: "its disk was slow"}
