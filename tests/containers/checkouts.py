@@ -50,7 +50,8 @@ class Checkouts:
         folder.mkdir()
         file = write(folder / self._source.name, self._content)
         if self._source != COMPOSE_FILE:
-            write(folder / COMPOSE_FILE.name, self._content)  # for `docker compose build`
+            # For `docker compose build`, which has nothing to build here.
+            write(folder / COMPOSE_FILE.name, {"services": {"built": {"image": self._image}}})
         (folder / ".env").write_text(f"COMPOSE_PROJECT_NAME={self._project}\n")
         prelude = f"""
             docker() {{
