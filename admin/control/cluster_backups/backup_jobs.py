@@ -19,7 +19,13 @@ from admin.control.cluster_backups.context import BackupContext, Malformed, NotF
 from admin.control.cluster_backups.copying import Copier
 from admin.control.jobs import NotYet, Waits
 from datamodel.catalog.backups.jobs import backup_id, backup_job, why_no_archives
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
+from datamodel.catalog.backups.rows import (
+    SCHEDULED_PREFIX,
+    ArchiveRow,
+    BackupRow,
+    RestoreRow,
+    row_name,
+)
 from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, deleted_note, kept
 from datamodel.catalog.cluster_backups.rows import (
     CLUSTER_BACKUPS_MAX,
@@ -90,7 +96,7 @@ class BackupJobs:
             Refused, StoreError, CatalogUnavailable: Nothing was begun.
         """
         context, now_ms = self._context, self._context.now_ms()
-        prefix = "scheduled-" if sequence else "cluster-"
+        prefix = SCHEDULED_PREFIX if sequence else "cluster-"
         name = name or prefix + re.sub("[-:]", "", time_text(now_ms // 1000 * 1000))
         if not _NAME.fullmatch(name):
             raise Malformed("a backup's name has 3 to 255 letters, digits, '_', '.' and '-'")

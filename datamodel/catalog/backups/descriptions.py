@@ -109,7 +109,7 @@ def render_details(backup: BackupRow, region: str, account_id: str) -> dict[str,
         "BackupName": backup.name,
         "BackupSizeBytes": backup.size_bytes,
         "BackupStatus": backup.status,
-        "BackupType": backup.backup_type,
+        "BackupType": backup.shown_type,
         "BackupCreationDateTime": backup.created_ms / 1000,
     }
     if backup.expires_ms:
@@ -218,7 +218,7 @@ def list_backups(
         for backup in backups
         if is_there(backup, now_ms)
         and table_name in (None, backup.table_name)
-        and wanted_type in ("ALL", backup.backup_type)
+        and wanted_type in ("ALL", backup.shown_type)
         and from_ms <= backup.created_ms < to_ms
     }
     page, last = page_of(fitting, after, limit)

@@ -9,6 +9,9 @@ from typing import Final, Literal, TypeAlias
 
 from datamodel.catalog.json_rows import json_row_kind
 
+SCHEDULED_PREFIX: Final = "scheduled-"
+"""Begins the names of scheduled cluster backups, and of their parts."""
+
 BackupType: TypeAlias = Literal["USER", "SYSTEM"]
 BackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "DELETED"]
 RestoreStatus: TypeAlias = Literal["IN_PROGRESS", "COMPLETED", "FAILED"]
@@ -128,6 +131,12 @@ class BackupRow:
     version: int = 1
     cluster_backup: str = ""
     failure: str = ""
+
+    @property
+    def shown_type(self) -> str:
+        """The API's `BackupType`. As on AWS, what a schedule makes and deletes is not listed among a user's."""
+        is_scheduled = self.cluster_backup and self.name.startswith(SCHEDULED_PREFIX)
+        return "AWS_BACKUP" if is_scheduled else self.backup_type
 
 
 @dataclass(frozen=True, slots=True)

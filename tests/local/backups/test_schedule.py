@@ -194,7 +194,8 @@ async def test_a_backup_stays_while_a_restore_needs_it(way, monkeypatch):
             asked = restore(db, backups(db)[0].row)
         else:
             called, released = hold(monkeypatch, Cuts, "plan")
-            (listed,) = (await db.call("ListBackups"))["BackupSummaries"]
+            assert (await db.call("ListBackups"))["BackupSummaries"] == []
+            (listed,) = (await db.call("ListBackups", BackupType="AWS_BACKUP"))["BackupSummaries"]
             asked = db.call(
                 "RestoreTableFromBackup", TargetTableName="copy", BackupArn=listed["BackupArn"]
             )

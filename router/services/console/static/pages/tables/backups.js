@@ -127,7 +127,7 @@ export function Backups({ table }) {
       cell: (backup) => html`<span class="clip">${backup.TableName}</span>`,
     },
     { title: "Status", cell: (backup) => html`<${Status} of=${backup.BackupStatus} />` },
-    { title: "Made by", cell: (backup) => words(backup.BackupType) },
+    { title: "Made by", cell: ({ BackupType }) => (BackupType === "AWS_BACKUP" ? "Schedule" : words(BackupType)) },
     { title: "Created", cell: (backup) => html`<span class="nowrap">${time(backup.BackupCreationDateTime)}</span>` },
     { title: "Size", isNumber: true, cell: (backup) => bytes(backup.BackupSizeBytes ?? 0) },
     { title: ACTIONS, cell: actions },
