@@ -96,8 +96,8 @@ def test_items_are_counted_copied_and_compared_through_any_region(things):
     url = things.regions[THERE].http
     assert "2" in succeeded(things.regions[THERE].run("items", "count", "things")).split()
     sides = ("--from", url, "--from-region", THERE, "--to", url, "--to-region", THERE)
-    for command in ("copy", "compare"):
-        succeeded(quorate(command, *sides, "things=plain"))
+    succeeded(quorate("copy", *sides, "things=plain", "--leave-out=replicas"))
+    succeeded(quorate("compare", *sides, "things=plain"))
     assert values(things.clients[THERE], "plain") == values(things.clients[HERE])
 
 

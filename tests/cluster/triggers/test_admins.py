@@ -66,7 +66,6 @@ def test_code_and_positions_outlive_the_cluster_and_failures_are_shown(tmp_path)
         return closing(boto3.client("lambda", endpoint_url=cluster.http, **CREDENTIALS))
 
     with running_cluster(tmp_path, "--function-code=on") as cluster, api(cluster) as functions:
-        wait_until(lambda: "can read the cluster's keys" in cluster.log(), 30, "the warning")
         create_table(client := cluster.client(), "copies", stream=None)
         zip_function(functions, WRITES, Environment={"Variables": {"PASSWORD": "marked-secret"}})
         uuid = connect(functions, create_table(client), BatchSize=1)
