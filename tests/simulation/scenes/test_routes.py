@@ -115,6 +115,7 @@ def test_a_router_that_is_cut_off_from_the_leader_alone_goes_on(counting, has_de
 @pytest.mark.parametrize("is_repeated", [True, False])
 def test_a_router_follows_the_catalog_on_when_it_leaves_a_forwarded_link(counting, is_repeated):
     world, cluster, router = counting.world, counting.cluster, counting.router
+    world.run(world.now + 0.5)  # the case without repeats shows that the cut strands the read then
     (leader,) = [node for node in cluster.nodes if node.replicas[0].status.is_leading]
     cluster.network.block(leader, router, 4.0)
     cluster.network.block(router, leader, 4.0)
