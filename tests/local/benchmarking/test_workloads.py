@@ -65,7 +65,8 @@ def test_a_clusters_own_cpu_is_used_if_all_its_processes_can_be_read(bench, tmp_
 
         monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(cluster.data_dir / "root.key"))
         routers = ",".join(each["metrics"].split("/")[2] for each in cluster.processes("router"))
-        remote = ("--to", cluster.http, "--cpu-from", routers)
+        certificates = str(cluster.data_dir / "cluster-certs")
+        remote = ("--to", cluster.http, "--cpu-from", routers, "--cluster-tls", certificates)
         assert (
             sizing(*remote, "--admin", cluster.processes("admin")[0]["grpc"])["source"]
             == "measured"
