@@ -1,6 +1,7 @@
 """Whole regions get back items of which no sender knows that they are missing."""
 
 from datamodel.items.key_encoding import table_range
+from runtime.clocks.cluster_clock import POLL_S
 from storagenode.engines.engine import data_range
 from tests.simulation.clusters.copies import contents
 from tests.simulation.groups.recovery.operator import Operator
@@ -36,6 +37,8 @@ def test_a_partition_that_a_recovery_begins_empty_is_filled_although_deletions_a
     def script(scene):
         scene.delete(scene.a, "forgotten")
         scene.forget_deletions()
+        # A node that is left alone before it has followed the clocks' jump keeps the old time, and no admin acts.
+        scene.world.run(scene.world.now + 2 * POLL_S)
         scene.world.after_turn = lambda _: None  # its checks assume that no disk is lost for good
         command, (keeper, *lost) = Operator(scene.b), scene.b.nodes
         command.lost = {node.node_id for node in lost}
