@@ -13,7 +13,7 @@ the number of the region where it was made (`datamodel.catalog.regions`). The hi
 """
 
 COPY_DONE: Final = b"\xff"
-"""`SentTo.copied` once everything was sent that was there before."""
+"""The value of `SentTo.copied` that keeps a node of the previous release from copying all items to a region."""
 
 
 class PeerRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -35,12 +35,12 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     Attributes:
         replica_id: The id of this region's replica.
-        peers: The other members, except those of older releases.
+        peers: The other members.
         epoch: The digest of the members and the requests for repairs.
         horizon_us: Deletions that were stored up to then may be forgotten.
         created_us: When this region's table was created.
-        has_other_writers: Whether clients may write to a member that is no source: one of an older release, or one
-            that was being filled when this region last heard of it.
+        has_other_writers: Whether clients may write to a member that is no source, because it was being filled when
+            this region last heard of it.
     """
 
     replica_id: int
@@ -140,9 +140,8 @@ class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     Attributes:
         region: Number of this region.
         peers: Names of the regions that have the other replicas.
-        let_go: When a region was let go last that may have written what some of the others lack, Unix milliseconds:
-            since then these need a copy of everything.
-        repair: None while a storage node or the admin of this region is too old for repairs.
+        let_go: Unused; it keeps its place in stored rules.
+        repair: None until the table is migrated (`datamodel.catalog.migrations`).
     """
 
     region: int
@@ -157,10 +156,10 @@ class SentTo(msgspec.Struct, array_like=True, gc=False, frozen=True):
     Attributes:
         region: Name of the region.
         position: In the feed: the region has all changes up to there.
-        copied: Key in the engine up to which it has what was there before; `COPY_DONE`: all of it.
+        copied: `COPY_DONE`, unless the table is not migrated yet.
         passed: Time stamp, microseconds: every version up to there was sent, and none comes any more.
-        since: Time stamp: only what was written here after it is to be copied; 0: everything.
-        replica_id: The id of the region's replica, if it is among `RepairRule.peers`. Then it gets no copy.
+        since: Unused; it keeps its place in stored states.
+        replica_id: The id of the region's replica. It is 0 until the table is migrated, and nothing is sent.
         skipped_us: When changes were last dropped unsent in the present epoch; 0 if none were. The next epoch's
             repair brings them.
     """
@@ -180,18 +179,18 @@ class Sending(msgspec.Struct, array_like=True, gc=False, frozen=True):
     Attributes:
         pending: Changes that it does not have yet.
         latency_us: How long changes took lately until it had them; 0: there were none.
-        copied: How much of what there was before it has, from 0 to 1.
+        copied: Always 1. Admins of the previous release read it.
     """
 
     pending: int
     latency_us: int
-    copied: float
+    copied: float = 1.0
 
 
 class AskRepair(msgspec.Struct, array_like=True, tag=25, gc=False, frozen=True):
     """Ask a leader for one page of the answer to an encoded `PullRequest`, whose first key is in its partition.
 
-    Every range has its start. Only nodes whose row has `can_repair` are sent this.
+    Every range has its start.
     """
 
     id: int

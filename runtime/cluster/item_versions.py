@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
 from proto.wire.messages import Answer, Stats, StatsReply
-from proto.wire.region_messages import COPY_DONE, AskVersions, ItemState, Versions
+from proto.wire.region_messages import AskVersions, ItemState, Versions
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
 
@@ -149,10 +149,7 @@ class VersionReader:
         raise NotReadable("a partition does not answer")
 
     async def oldest_unsent(self, region: str) -> int | None:
-        """Return the timestamp of the oldest change that a region lacks, or 0 if it has all.
-
-        Return None if that is unknown, or the region is receiving a full copy.
-        """
+        """Return the timestamp of the oldest change that a region lacks, 0 if it has all, or None if unknown."""
         groups = [row.group for row in self._view.partitions(self._table_id)]
         answers = await asyncio.gather(
             *(self._client.request(Stats(0, group), TIMEOUT_S) for group in groups)
@@ -163,7 +160,7 @@ class VersionReader:
                 return None
             known = zip(answer.sent, answer.unsent, strict=True)
             of_region = [(sent, unsent) for sent, unsent in known if sent.region == region]
-            if not of_region or of_region[0][0].copied != COPY_DONE:
+            if not of_region:
                 return None
             oldest.append(of_region[0][1])
         return min(filter(None, oldest), default=0) if oldest else None

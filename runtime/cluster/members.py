@@ -6,7 +6,7 @@ from datamodel.catalog.global_tables.ended_replicas import ended_record, surplus
 from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import own_member, replication_of, with_event
 from datamodel.catalog.global_tables.next_steps import is_alone
-from datamodel.catalog.global_tables.older_regions.adoption import adopted, notice_jobs
+from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -33,7 +33,6 @@ def member_writes(
             members = members_of(known)
             record = ended_record(known.global_id, known.region, members, now_ms, asked_ms)
             writes = record_writes(view, record)
-            writes += map(insert, notice_jobs(before, after, now_ms))
         if not known.awaits_copy or after.status == "DELETING":
             after = replace(after, replication=None, rules_version=after.rules_version + 1)
     after = replace(after, version=before.version + 1)

@@ -5,7 +5,6 @@ from dataclasses import replace
 import msgspec
 
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.older_regions.departures import copy_number
 from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.strong_tables.streams import recorded_labels
@@ -118,11 +117,11 @@ def _replication_rule(table: TableDescription) -> RegionRule | None:
     if replication is None or not replication.peers:
         return None
     number = region_number(replication.region)
-    return RegionRule(number, replication.peers, copy_number(replication), repair_rule(table))
+    return RegionRule(number, replication.peers, repair=repair_rule(table))
 
 
 def repair_rule(table: TableDescription) -> RepairRule | None:
-    """Return the rule for a table's repairs from other regions; None if its replica takes part in none."""
+    """Return the rule for a table's repairs from other regions; None until its replica is migrated."""
     if (replication := table.replication) is None:
         return None
     members = members_of(replication)
@@ -132,17 +131,15 @@ def repair_rule(table: TableDescription) -> RepairRule | None:
     peers = [
         PeerRule(region, each.replica_id, each.is_source)
         for region, each in members.items()
-        if each.can_repair and not each.has_ended
+        if not each.has_ended
     ]
-    # A replica that an older release has added can be a peer before it is a member.
-    has_older = bool({*replication.peers} - {each.region for each in peers})
     return RepairRule(
         own.replica_id,
         peers,
         epoch_of(replication),
         horizon_us(replication),
         table.created_ms * 1000,
-        has_older or any(each.state is State.FILLING for each in members.values()),
+        any(each.state is State.FILLING for each in members.values()),
     )
 
 

@@ -138,7 +138,6 @@ class GlobalTables(Feature):
             platform.registry,
             core.spawn,
             options.region_backlog_max,
-            options.region_copy_rate,
             on_latency=counting.replicated,
         )
         self._deletions = DeletionKeeper(

@@ -269,14 +269,14 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
     """Return a region's replication progress for the new child of a split.
 
     The changes that the region lacks are sent from the parent's feed. If the parent drops them, the whole table is
-    repaired. But a replica that cannot pull gets a copy of only the parent's items, so for that one the child scans
-    for items that are newer than what it has.
+    repaired.
     """
     if sent.position == position:
         return sent
     # Probe: a partition splits while another region lacks some of its changes.
     if sent.replica_id:
         return msgspec.structs.replace(sent, position=position)
+    # The table is not migrated yet. Nothing reads these fields, but replicas of the previous release set them so.
     since = sent.passed if sent.copied == COPY_DONE else sent.since
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 
@@ -344,7 +344,7 @@ def _repair_rule(rules: TableRules) -> RepairRule | None:
 
 
 def _replica_id(rules: TableRules, region: str) -> int:
-    """Return the id of a region's replica if it pulls what it lacks; 0 if it must be sent a copy."""
+    """Return the id of a region's replica; 0 while the table is not migrated."""
     repair = rules.replication and rules.replication.repair
     return next((p.replica_id for p in repair.peers if p.region == region), 0) if repair else 0
 
@@ -356,15 +356,10 @@ def _progress(
     sent, replica_id = state.sent_to(region), _replica_id(rules, region)
     old, new = state.rules and state.rules.replication, rules.replication
     if not (sent and old and new) or (replica_id and sent.replica_id not in (0, replica_id)):
-        return SentTo(region, position, COPY_DONE if replica_id else b"", replica_id=replica_id)
-    if not replica_id:
-        needs_copy = sent.replica_id or old.let_go != new.let_go
-        return SentTo(region, sent.position, passed=sent.passed) if needs_copy else sent
-    if sent.copied != COPY_DONE:
-        skipped_us = now_ms * 1000  # its region was upgraded during a copy, which ends here
-    else:
-        is_same_epoch = old.repair and new.repair and old.repair.epoch == new.repair.epoch
-        skipped_us = sent.skipped_us if is_same_epoch else 0
+        return SentTo(region, position, COPY_DONE, replica_id=replica_id)
+    # A new epoch has a repair, which brings all that was skipped or never copied.
+    is_same_epoch = old.repair and new.repair and old.repair.epoch == new.repair.epoch
+    skipped_us = sent.skipped_us if is_same_epoch else 0
     return SentTo(region, sent.position, COPY_DONE, sent.passed, 0, replica_id, skipped_us)
 
 

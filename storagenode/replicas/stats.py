@@ -1,20 +1,16 @@
 """The counters of a partition that its leader reports."""
 
-from typing import Final, Protocol
+from typing import Protocol
 
-from datamodel.items.key_encoding import hash_share
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
-from proto.wire.region_messages import COPY_DONE, DeletionStats, RepairReport, Sending, SentTo
+from proto.wire.region_messages import DeletionStats, RepairReport, Sending, SentTo
 from raft.group import GroupId
-from storagenode.engines.engine import DATA, View, feed_key
+from storagenode.engines.engine import View, feed_key
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import decode_feed_record
 from storagenode.replicas.deletion_tally import DeletionTally
-
-_ALMOST_COPIED: Final = 0.99
-"""The progress shown for a copy that has all items, but not yet all deletions."""
 
 
 class Sender(Protocol):
@@ -74,13 +70,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         unsent.append(oldest_unsent(of.group_id, stand, view))
         sender = of.senders.get(sent.region)
         latency_s = 0.0 if sender is None else sender.latency_s
-        sending.append(
-            Sending(
-                of.feed_position - stand.position,
-                int(latency_s * 1_000_000),
-                _copied_share(stand.copied, of.start, of.end),
-            )
-        )
+        sending.append(Sending(of.feed_position - stand.position, int(latency_s * 1_000_000)))
     epoch = b"" if (rule := of.feed.repair_rule) is None else rule.epoch
     return StatsReply(
         request_id,
@@ -122,13 +112,3 @@ def oldest_unsent(group: GroupId, stand: SentTo, view: View) -> int:
     except LockedRecord:
         return stand.passed + 1  # it is no older than that
     return 0 if record is None else decode_feed_record(record).timestamp
-
-
-def _copied_share(copied: bytes, start: bytes, end: bytes) -> float:
-    """How much of a partition's items is copied, if they are spread evenly."""
-    if copied in (b"", COPY_DONE):
-        return float(copied == COPY_DONE)
-    if not copied.startswith(DATA):
-        return _ALMOST_COPIED
-    share = hash_share(start, copied[len(DATA) :]) / (hash_share(start, end) or 1.0)
-    return min(share, _ALMOST_COPIED)

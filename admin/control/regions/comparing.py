@@ -26,7 +26,6 @@ from typing import Any, Final, Protocol
 from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from admin.control.regions.survey import ReplicaSurvey
-from admin.control.regions.verdicts import OLDER_RELEASE
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
@@ -335,8 +334,6 @@ async def compare_regions(
 async def _awaits_repair(survey: ReplicaSurvey, table_name: str, names: Collection[str]) -> bool:
     """Return whether a repair may still bring one of these regions changes that are in no backlog."""
     verdicts = await survey.verdicts(table_name)
-    if any(each.state == OLDER_RELEASE for each in verdicts):
-        return False
     return not all(each.is_proven for each in verdicts if each.region in names)
 
 

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from admin.control.regions.verdicts import OLDER_RELEASE
 from datamodel.catalog.global_tables.watching import (
     OLDER,
     TAKEN_OVER,
@@ -40,7 +39,7 @@ def _awaits_proof(verdicts: Sequence[ReplicaVerdict], region: str, found_ms: int
     return any(
         not each.is_proven and each.complete_ms < found_ms
         for each in verdicts
-        if each.region == region and each.state != OLDER_RELEASE
+        if each.region == region
     )
 
 

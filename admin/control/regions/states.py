@@ -14,7 +14,6 @@ from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from proto.wire.messages import Answer, Stats, StatsReply
-from proto.wire.region_messages import COPY_DONE
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
@@ -109,7 +108,7 @@ def _add(
     """Add a table's replica to what is known of its region."""
     found = admin_pb2.RegionReplica(table_name=verdict.table_name)
     is_pulling = verdict.state in (FILLING, REPAIRING)
-    items = copied = 0.0
+    is_reported = False
     for answer in answers:
         # A node of an earlier release does not report enough.
         if not isinstance(answer, StatsReply) or len(answer.sending) < len(answer.sent):
@@ -123,14 +122,10 @@ def _add(
             found.latency_us = max(found.latency_us, sending.latency_us)
             if oldest:
                 found.behind_ms = max(found.behind_ms, max(0, now_us - oldest) // 1000)
-            # (A partition without items counts too.)
-            items += answer.item_count + 1
-            copied += (answer.item_count + 1) * sending.copied
-            state.copying_partitions += is_pulling or sent.copied != COPY_DONE
-    if items and verdict.state not in OUT_OF_SERVICE:
-        # Only a region of an older release is sent a copy. Any other pulls, and tells its progress itself.
-        is_sent = copied < items or not is_pulling
-        found.copied = copied / items if is_sent else verdict.progress
+            is_reported = True
+            state.copying_partitions += is_pulling
+    if is_reported and verdict.state not in OUT_OF_SERVICE:
+        found.copied = verdict.progress if is_pulling else 1.0
     state.tables += 1
     state.pending_changes += found.pending_changes
     state.behind_ms = max(state.behind_ms, found.behind_ms)

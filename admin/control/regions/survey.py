@@ -15,7 +15,6 @@ from admin.control.regions.requests import request_repair
 from admin.control.regions.verdicts import (
     FAILED,
     LOCKED,
-    OLDER_RELEASE,
     STALE,
     STRANDED,
     judge,
@@ -68,7 +67,7 @@ class ReplicaSurvey:
         by_region: defaultdict[str, list[TableDescription]] = defaultdict(list)
         for table, replication in tables:
             for region, member in judged_members(replication).items():
-                if region == replication.region or (member.can_repair and not member.has_ended):
+                if region == replication.region or not member.has_ended:
                     answers[table.name][region] = f"{region} does not answer in time"
                     by_region[region].append(table)
 
@@ -136,6 +135,6 @@ class ReplicaSurvey:
 
 def _is_final(verdicts: Sequence[ReplicaVerdict]) -> bool:
     """Return whether every replica is proven that can be without an operator."""
-    if any(each.state in (LOCKED, OLDER_RELEASE, STRANDED) for each in verdicts):
+    if any(each.state in (LOCKED, STRANDED) for each in verdicts):
         return True  # then none can
     return all(each.is_proven or each.state in (FAILED, STALE) for each in verdicts)

@@ -21,7 +21,6 @@ FAILED: Final = "failed"
 STALE: Final = "stale"
 STRANDED: Final = "stranded"
 LOCKED: Final = "locked"
-OLDER_RELEASE: Final = "older release"
 UNPROVEN: Final = "unproven"
 FILLING: Final = "filling"
 LEAVING: Final = "leaving"
@@ -32,7 +31,7 @@ UP_TO_DATE: Final = "up to date"
 OUT_OF_SERVICE: Final = (FAILED, STALE, STRANDED)
 """The states in which a replica serves nothing until an operator acts."""
 WORST_FIRST: Final = (
-    *OUT_OF_SERVICE, LOCKED, OLDER_RELEASE, UNPROVEN, FILLING, LEAVING, REPAIRING, BEHIND, UP_TO_DATE
+    *OUT_OF_SERVICE, LOCKED, UNPROVEN, FILLING, LEAVING, REPAIRING, BEHIND, UP_TO_DATE
 )  # fmt: skip
 
 BEHIND_MS: Final = 1000
@@ -41,9 +40,6 @@ BEHIND_MS: Final = 1000
 Answers: TypeAlias = Mapping[str, Proof | str]
 """By region, its proof, or why it gave none. This region's own is among them."""
 
-_WHY_OLDER: Final = (
-    "upgrade all its processes, and drop --no-shared-groups and any --data-format-max below 6"
-)
 _BY_STATUS: Final = {
     "CREATING": State.FILLING,
     "CREATION_FAILED": State.FAILED,
@@ -53,7 +49,7 @@ _BY_STATUS: Final = {
 
 
 def judged_members(replication: Replication) -> dict[str, Member]:
-    """Return the members that get a verdict, by region. A replica without an entry was made by an older release."""
+    """Return the members that get a verdict, by region. Until a table is migrated, they may have no entries."""
     states = {each.region: _BY_STATUS[each.status] for each in replication.replicas}
     states[replication.region] = State.FILLING if replication.awaits_copy else State.ACTIVE
     members = {region: Member(0, state, can_repair=False) for region, state in states.items()}
@@ -139,7 +135,7 @@ class _Evidence:
             return LEAVING, ""
         if is_unfilled:
             return FILLING, _hindrance(proof) or next(self._doubts(region), "")
-        return None if member.can_repair else (OLDER_RELEASE, _WHY_OLDER)
+        return None
 
     def by_proof(self, region: str) -> tuple[str, str]:
         """Return the state and reason of a replica that serves clients."""
@@ -168,7 +164,7 @@ class _Evidence:
     def _doubts(self, region: str) -> Iterator[str]:
         """Yield the reasons why a member may hold writes for which neither a repair nor its backlog accounts."""
         if not self.members[region].can_repair:
-            yield f"{region} counts as an older release"
+            yield f"{region} has yet to migrate the table from release 0.x"
         if lock_in(self._replication, region):
             yield f"the replica in {region} is locked"
         proof = self._answers.get(region, f"{region} was not asked")

@@ -235,11 +235,11 @@ def ignored_upto_us(feed: FeedState) -> int:
     """Return the time stamp up to which a partition takes items only from its repairs.
 
     That is the horizon. But a replica may have been filled by a source that had heard of a later horizon, so it
-    also ignores what its repairs must have covered. It cannot do so beside an older region, which pushes copies.
+    also ignores what its repairs must have covered.
     """
     rule = feed.repair_rule
-    if rule is None or len(rule.peers) < len(feed.sent):
-        return horizon_of(feed)
+    if rule is None:
+        return 0
     return max(rule.horizon_us, feed.repairs.fresh_us(rule) - BEHIND_MAX_US)
 
 

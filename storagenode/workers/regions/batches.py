@@ -27,7 +27,6 @@ class RegionBatch:
 
     Attributes:
         position: Up to where in the feed it goes.
-        copied: Up to which key of the engine a copy goes (`older_regions.py`).
         passed: Time stamp up to which every version is in it, or was sent before.
         size_bytes: About how large it is.
         oldest: Time stamp of the oldest change in it; 0 if it has none.
@@ -35,7 +34,6 @@ class RegionBatch:
     """
 
     position: int
-    copied: bytes
     passed: int
     size_bytes: int = 0
     oldest: int = 0
@@ -92,7 +90,7 @@ def next_batch(view: View, source: Source, sent: SentTo, bytes_max: int = BYTES_
     Raises:
         EngineFailure, Corruption: The feed cannot be read.
     """
-    batch = RegionBatch(sent.position, sent.copied, sent.passed)
+    batch = RegionBatch(sent.position, sent.passed)
     first, timestamp = batch.position, 0
     cursor = view.iterate(
         feed_key(source.group, first + 1), feed_key(source.group, source.position + 1)

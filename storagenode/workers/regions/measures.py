@@ -10,7 +10,7 @@ from prometheus_client.core import GaugeMetricFamily, HistogramMetricFamily, Met
 from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
-from proto.wire.region_messages import COPY_DONE, SentTo
+from proto.wire.region_messages import SentTo
 from runtime.cluster.catalog_view import CatalogView
 from runtime.process.exposition import lazily
 from storagenode.engines.engine import View
@@ -117,7 +117,7 @@ class RegionCollector(Collector):
             filling = () if rule is None else [p.region for p in rule.peers if not p.is_source]
             # Only the replicated state, not the sender, notes when a repair was requested for skipped changes.
             skipped = [each.region for each in replica.feed.sent if each.skipped_us]
-            return stand.region in (*filling, *skipped) or stand.copied != COPY_DONE
+            return stand.region in (*filling, *skipped)
 
         def gauge(
             name: str,

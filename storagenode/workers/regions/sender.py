@@ -21,14 +21,13 @@ from prometheus_client import CollectorRegistry
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.older_regions.departures import departure_ms
 from datamodel.catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
-from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
+from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.stored_items import LockedRecord
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import TableRules
-from proto.wire.region_messages import COPY_DONE, SentTo
+from proto.wire.region_messages import SentTo
 from raft.group import GroupId
-from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.copies import APART_REASON, stands_apart
 from runtime.process.channels import OWN_CONNECTION
@@ -39,8 +38,6 @@ from storagenode.node import Node
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
-from storagenode.snapshots.token_bucket import TokenBucket
-from storagenode.workers.regions import older_regions
 from storagenode.workers.regions.batches import (
     BYTES_MAX,
     RegionBatch,
@@ -75,19 +72,12 @@ BACKLOG_MAX: Final = 2_000_000
 """Changes that a partition keeps for a region that is away; more are dropped, and a repair replaces them."""
 
 
-COPY_RATE_BYTES: Final = 8 << 20
-"""Default limit on the bytes per second that a node copies to other regions."""
-
-
 class SenderAccess(Protocol):
     """The part of `cluster_access.ClusterAccess` that senders use."""
 
     @property
     def view(self) -> CatalogView:
         """The copy of the catalog."""
-
-    async def catch_up(self) -> None:
-        """Bring that copy up to date. Raises `CatalogUnavailable`."""
 
 
 class RegionChannels:
@@ -187,7 +177,6 @@ class RegionSender:
         registry: CollectorRegistry,
         spawn: Callable[[Coroutine[Any, Any, None]], object],
         backlog_max: int = BACKLOG_MAX,
-        copy_rate_bytes: int = COPY_RATE_BYTES,
         on_latency: Callable[[int, str, float], None] = lambda *_: None,
     ) -> None:
         """Create; it is to join the node's `consumers`.
@@ -201,7 +190,6 @@ class RegionSender:
             registry: Gets the metrics.
             spawn: Runs a coroutine in the background.
             backlog_max: Changes that are kept for a region that is away.
-            copy_rate_bytes: Per second, of all copies together; 0: no limit.
             on_latency: Called with the table's id, the region and the seconds that a change took to get there.
         """
         self.engine = engine
@@ -213,7 +201,6 @@ class RegionSender:
         )
         registry.register(self.measures)
         self.backlog_max = backlog_max
-        self.copying = TokenBucket(copy_rate_bytes, BYTES_MAX)
         self.windows: defaultdict[str, Window] = defaultdict(lambda: Window(now))
         # Calls to a partition that is down take seconds to fail. In the same window they would hold up all others.
         self.retry_windows: defaultdict[str, Window] = defaultdict(lambda: Window(now))
@@ -265,15 +252,10 @@ class _Sender:
         self.wake = asyncio.Event()
         self._region_sender = region_sender
         self._region = sent.region
-        self._rules = _rules_version(replica.feed)
         self._term = replica.status.group.term
         self.stands = sent
         self.latency_s = 0.0
         self._noted_at = region_sender.now()
-        self._copies_at = 0.0  # not before
-        self._may_be_recovering = (
-            not sent.replica_id and replica.applied_index >> RECOVERY_SHIFT > 0
-        )
 
     async def run(self) -> None:
         """Send until this replica leads no more, or the region has no replica."""
@@ -290,16 +272,13 @@ class _Sender:
             now = self._region_sender.now()
             if len(batch) and not await self._send(batch):
                 continue
-            if batch.has_gap and self.stands.replica_id:  # else the other partition copies it
+            if batch.has_gap:
                 await self._skip_to(self.stands.position)
             if batch.oldest:
                 self._measure(batch.oldest)
-            moved = replace(
-                self.stands, position=batch.position, copied=batch.copied, passed=batch.passed
-            )
-            has_moved, has_copied = moved != self.stands, moved.copied != self.stands.copied
-            self.stands = moved
-            self.note(at_once=has_copied and moved.copied == COPY_DONE)
+            moved = replace(self.stands, position=batch.position, passed=batch.passed)
+            has_moved, self.stands = moved != self.stands, moved
+            self.note(at_once=False)
             if not has_moved:
                 await self._rest()
             elif 0 < len(batch) < SMALL_BATCH:
@@ -327,13 +306,12 @@ class _Sender:
         sent, stands = state.sent_to(self._region), self.stands
         if sent is None or sent.replica_id != stands.replica_id or sent.position > stands.position:
             return None
-        # Without an id, any new rules may mean another replica, or a new copy.
-        return sent if sent.replica_id or _rules_version(state) == self._rules else None
+        return sent
 
     @property
     def _is_noted(self) -> bool:
-        sent, stands = self._recorded(self.replica.feed), self.stands
-        return sent is None or (sent.position, sent.copied) == (stands.position, stands.copied)
+        sent = self._recorded(self.replica.feed)
+        return sent is None or sent.position == self.stands.position
 
     @property
     def _is_too_far_behind(self) -> bool:
@@ -342,11 +320,8 @@ class _Sender:
 
     async def _rest(self) -> None:
         """Wait until there is something new to send or to record."""
-        seconds = REST_S if self._is_noted else NOTE_S
-        if self.stands.copied != COPY_DONE:
-            seconds = min(seconds, max(self._copies_at - self._region_sender.now(), 0.0))
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(REST_S if self._is_noted else NOTE_S):
                 await self.wake.wait()
         except TimeoutError:
             pass
@@ -363,8 +338,6 @@ class _Sender:
         """Record a position with the mark that changes were skipped, and return when the log has that."""
 
         def skipped(sent: SentTo, now_ms: int) -> SentTo:
-            if not sent.replica_id:
-                return SentTo(sent.region, position)  # a full copy
             return replace(sent, position=position, skipped_us=now_ms * 1000)
 
         while self.is_wanted:
@@ -376,24 +349,18 @@ class _Sender:
 
     def _next(self) -> RegionBatch | None:
         replica, stands, shared = self.replica, self.stands, self._region_sender
-        position, now = replica.flushed_feed_position, shared.now()
+        position = replica.flushed_feed_position
         source = Source(
             replica.group_id, replica.start, replica.end, region_of(replica.feed), position
         )
         bytes_max = min(shared.windows[self._region].share_bytes, BYTES_MAX)
         try:
-            batch = next_batch(shared.engine, source, stands, bytes_max)
-            if stands.copied != COPY_DONE and batch.position == position and now >= self._copies_at:
-                size = older_regions.take_page(
-                    shared.engine, source, batch, stands.since, bytes_max
-                )
-                self._copies_at = now + shared.copying.take(size, now)
+            return next_batch(shared.engine, source, stands, bytes_max)
         except LockedRecord:
             return None
         except DAMAGE as error:
             replica.fail(error)
             return None
-        return batch
 
     async def _send(self, batch: RegionBatch) -> bool:
         """Send a batch, in pieces if the window is small, until the region has all of it; return whether it has."""
@@ -432,8 +399,6 @@ class _Sender:
 
     async def _try(self, versions: list[replication_pb2.ItemVersion], size_bytes: int) -> str:
         """Send once; return the reason for a failure, or an empty string."""
-        if self._may_be_recovering and (reason := await self._why_held_back()):
-            return reason
         peers = self._region_sender.peers
         view = peers.access().view
         table = view.tables_by_id.get(self.replica.table_id)
@@ -444,34 +409,21 @@ class _Sender:
         if table.replication.replica(self._region) is None:
             return "the catalog does not name that replica"
         own = members_of(table.replication).get(table.replication.region)
-        if own is not None and own.state is State.STALE:
+        if own is None or not self.stands.replica_id:
+            return "the table is not migrated yet"
+        if own.state is State.STALE:
             return "this region's replica is stale"
-        if older_regions.is_too_new(view, self.replica.table_id, table.replication, self._region):
-            return "no heartbeat has followed the creation of its replica yet"
         stub = peers.stub(self._region)
         if stub is None:
             return APART_REASON if peers.is_apart else "nobody said where it is"
         request = peers.apply_request(table, self._region, versions)
         request.sent_us = int(self._region_sender.wall_clock() * 1_000_000)
-        if own is not None and self.stands.replica_id:
-            request.replica_id, request.to_replica_id = own.replica_id, self.stands.replica_id
+        request.replica_id, request.to_replica_id = own.replica_id, self.stands.replica_id
         timeout_s = min(SEND_TIMEOUT_S + size_bytes / SLOWEST_RATE_BYTES, TRANSIT_MAX_S)
         try:
             await stub.Apply(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             return f"{error.code().name}: {error.details()}"
-        return ""
-
-    async def _why_held_back(self) -> str:
-        """Say why a partition that `quorate recover` has once set back may not send yet; empty if it may."""
-        access = self._region_sender.peers.access()
-        try:
-            await access.catch_up()
-        except CatalogUnavailable as error:
-            return f"the catalog does not say whether this partition's recovery is over: {error}"
-        if older_regions.is_recovering(access.view, self.replica.table_id):
-            return "this partition's recovery is not over"
-        self._may_be_recovering = False
         return ""
 
     def note(self, *, at_once: bool) -> None:
@@ -493,7 +445,3 @@ class _Sender:
             return FeedChange(sent=[new if each is old else each for each in state.sent])
 
         self.replica.change_feed(change)
-
-
-def _rules_version(state: FeedState) -> int:
-    return 0 if state.rules is None else state.rules.version

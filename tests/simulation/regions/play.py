@@ -16,7 +16,6 @@ import storagenode.workers.expiry.other_regions
 import storagenode.workers.expiry.turns
 import storagenode.workers.regions.batches
 import storagenode.workers.regions.deletions
-import storagenode.workers.regions.older_regions
 import storagenode.workers.regions.sender
 from admin.control.regions import horizon, requests
 from admin.control.tables.table_jobs import TableJobs
@@ -61,7 +60,6 @@ SMALL = (
     (storagenode.workers.regions.sender, "NOTE_S", 0.3),
     (storagenode.workers.regions.sender, "BYTES_MAX", 3_000),
     (storagenode.workers.regions.batches, "RECORDS_MAX", 4),
-    (storagenode.workers.regions.older_regions, "PAGE_ITEMS", 2),
     (storagenode.workers.regions.deletions, "INTERVAL_S", 0.7),
     (storagenode.workers.regions.deletions, "FORGOTTEN_MAX", 2),
     (storagenode.workers.expiry.other_regions, "ASK_TIMEOUT_S", 2.0),

@@ -177,7 +177,6 @@ def test_options_are_what_flags_say():
         ),
         ("storagenode.workers.global_indexes.feeder.IndexFeeder", "backfill_rate", "backfill_rate"),
         ("storagenode.workers.regions.sender.RegionSender", "backlog_max", "region_backlog_max"),
-        ("storagenode.workers.regions.sender.RegionSender", "copy_rate_bytes", "region_copy_rate"),
         ("storagenode.node.Node", "backlog_max", "index_backlog_max"),
     ],
 )

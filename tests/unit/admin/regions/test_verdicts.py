@@ -145,13 +145,13 @@ def test_nobody_is_proven_beside_a_locked_replica():
     assert regions.states() == ["unproven", "locked", "unproven"]
 
 
-def test_an_older_release_proves_nothing():
+def test_nothing_is_proven_until_all_regions_have_migrated_the_table():
     regions = Regions(older="b")
-    assert regions.states() == ["unproven", "older release", "unproven"]
-    assert "--data-format-max" in show_state(regions.verdicts()[1])
+    assert regions.states() == ["unproven"] * 3
+    assert "b has yet to migrate" in show_state(regions.verdicts()[1])
     replicas = TableReplica("b", "ACTIVE"), TableReplica("c", "CREATION_FAILED")
     regions.replication = Replication("id", "a", replicas)
-    assert regions.states() == ["older release", "older release", "failed"]
+    assert regions.states() == ["unproven", "unproven", "failed"]
     of_older_admin = admin_pb2.RegionState(tables=1, replicas=[admin_pb2.RegionReplica(copied=1)])
     assert region_line(of_older_admin)[-1] == "unproven"
 

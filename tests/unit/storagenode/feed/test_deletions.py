@@ -175,13 +175,6 @@ def test_an_old_item_comes_only_by_a_repair_and_an_old_deletion_by_any_way(rule)
     assert value(member, "a") is None
 
 
-def test_a_new_replica_takes_the_old_items_that_an_older_region_pushes():
-    member = Member()
-    member.set_rule(peers=RULE.peers[:1], created_us=500 + BEHIND_MAX_US)
-    member.receive([(put("a", 1), (500, 9))])
-    assert value(member, "a") == 1
-
-
 @pytest.mark.parametrize(("bytes_max", "answer"), [(3 * SIZE, Refused), (3 * SIZE + 1, Written)])
 def test_deletes_are_refused_from_the_bound_on(bytes_max, answer):
     member = Member(bytes_max)

@@ -10,23 +10,21 @@ import pytest
 from msgspec import structs
 from prometheus_client import CollectorRegistry
 
+from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
-from proto.replication_pb2 import ApplyResponse, PassedResponse
+from proto.replication_pb2 import ApplyResponse
 from proto.wire.messages import DELETE, PUT, Action, Written
 from proto.wire.region_messages import (
     COPY_DONE,
     PeerRule,
-    RegionRule,
     RepairRule,
     SentTo,
 )
-from storagenode.engines.engine import DATA
-from storagenode.feed.feed_state import FeedChange, configured, divided
+from storagenode.feed.feed_state import configured, divided
 from storagenode.replicas.stats import stats_reply
-from storagenode.workers.regions.batches import BYTES_MAX, RegionBatch, Source, next_batch
-from storagenode.workers.regions.older_regions import COPIED_BYTES_MIN, PAGE_ITEMS, take_page
+from storagenode.workers.regions.batches import Source, next_batch
 from storagenode.workers.regions.sender import CHANNEL_S, RegionChannels, RegionSender
 from tests.unit.storagenode.feed.test_versions import (
     END,
@@ -50,13 +48,6 @@ def at_once(monkeypatch):
 
 def source(region):
     return Source(7, START, END, region.number, region.replica.flushed_feed_position)
-
-
-def page(region, at, copied, since=0):
-    """The next page of a copy for an older region."""
-    batch = RegionBatch(at.position, copied, 0)
-    take_page(region.engine, at, batch, since, BYTES_MAX)
-    return batch
 
 
 def keys_of(batch):
@@ -85,25 +76,6 @@ def test_a_batch_has_of_each_item_the_newest_of_our_own_changes():
     assert batch.passed == region.replica.timestamp - 1
 
 
-def test_a_copy_has_everything_with_its_versions_and_deletions():
-    region = Region()
-    count = PAGE_ITEMS + 50
-    for number in range(count):
-        region.receive([(put(f"i{number}", number), (1000 + number, 9))])
-    region.receive([(delete("gone"), (500, 10))])
-    found, copied = {}, b""
-    pages = 0
-    while copied != COPY_DONE:
-        at = source(region)
-        batch = page(region, at, copied)
-        copied = batch.copied
-        found |= {bytes(v.key): (v.timestamp, v.region, v.is_deleted) for v in batch.versions()}
-        pages += 1
-    assert pages == 2
-    expected = {short(f"i{n}"): (1000 + n, 9, False) for n in range(count)}
-    assert found == expected | {short("gone"): (500, 10, True)}
-
-
 def written_together(region, *actions):
     """So many writes in one log entry."""
     for action in actions:
@@ -129,51 +101,12 @@ def test_of_an_entry_that_writes_an_item_twice_the_last_write_is_sent(last, monk
     }
 
 
-def test_a_copy_has_no_deletion_of_an_item_that_was_written_again_in_the_same_entry():
-    region = Region()
-    region.written(put("a", 1))
-    written_together(region, delete("a"), put("a", 2))
-    assert len(region.deletions()) == 1
-    at = source(region)
-    batch = page(region, at, b"")
-    assert [each.is_deleted for each in batch.versions()] == [False]
-    late = page(region, at, DATA + END)
-    assert len(late) == 0
-
-
 def test_a_child_goes_on_where_its_parent_was():
     region = Region()
     sent = [SentTo(THERE, 9, COPY_DONE, 77), SentTo("x", 9, b"dk")]
     feed = structs.replace(region.replica.feed, sent=sent)
     lower, upper = divided(feed, 7, 9, 0)
     assert lower.sent == upper.sent == sent
-
-
-def test_when_a_region_was_let_go_the_others_copy_what_they_have():
-    region = Region()
-    sent = [SentTo(THERE, 9, COPY_DONE, 77)]
-    feed = structs.replace(region.replica.feed, sent=sent)
-    for let_go, copied in ((0, COPY_DONE), (5, b"")):
-        peers = RegionRule(region.number, [THERE], let_go)
-        rules = structs.replace(feed.rules, version=feed.rules.version + 1, replication=peers)
-        assert configured(feed, rules, 9, 0).sent == [SentTo(THERE, 9, copied, 77)]
-
-
-def test_a_child_looks_for_what_a_region_lacks():
-    """Its parent may drop the changes, and copy what is left to it."""
-    region = Region()
-    region.written(put("a", 1))
-    known = region.replica.timestamp
-    region.written(put("b", 1))
-    region.written(delete("a"))
-    region.receive([(put("c", 1), (known + 10**9, 9))])
-    sent = [SentTo(THERE, 1, COPY_DONE, known), SentTo("x", 0, b"dk")]
-    lower, upper = divided(structs.replace(region.replica.feed, sent=sent), 7, 3, 0)
-    assert lower.sent == sent
-    assert upper.sent == [SentTo(THERE, 3, b"", known, known), SentTo("x", 3, b"")]
-    at = source(region)
-    batch = page(region, at, b"", since=known)
-    assert (keys_of(batch), batch.copied) == ([short("a"), short("b")], COPY_DONE)
 
 
 # --- sending ---
@@ -191,7 +124,6 @@ class Service:
         self.region = region
         self.is_away = False
         self.calls = 0
-        self.passed = 0
 
     async def Apply(self, request, **_):  # noqa: N802
         self.calls += 1
@@ -210,23 +142,18 @@ class Service:
         assert isinstance(self.region.receive(versions), Written)
         return ApplyResponse()
 
-    async def Passed(self, request, **_):  # noqa: N802
-        if self.is_away:
-            raise Refused
-        assert request.region == HERE
-        return PassedResponse(timestamp=self.passed)
-
 
 class Sending:
     """A region whose changes are sent to the others; the third one is like the second."""
 
-    def __init__(self, backlog_max=1000, copy_rate=0):
+    def __init__(self, backlog_max=1000, *, is_migrated=True):
         self.here = Region(HERE)
+        if is_migrated:
+            configure(self.here, b"0")
         self.services = {name: Service(Region(name)) for name in NAMES[1:]}
         replicas = tuple(TableReplica(name, "ACTIVE") for name in NAMES[1:])
-        self.table = SimpleNamespace(
-            name="t", key_refusal="", replication=Replication("id", HERE, replicas)
-        )
+        replication = with_member(Replication("id", HERE, replicas), HERE, Member(4, State.ACTIVE))
+        self.table = SimpleNamespace(name="t", key_refusal="", replication=replication)
         view = SimpleNamespace(tables_by_id={TABLE: self.table}, settings={}, nodes={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
         peers.stub = lambda name: self.services[name]
@@ -242,7 +169,6 @@ class Sending:
             self.metrics,
             lambda work: self.tasks.append(asyncio.ensure_future(work)),
             backlog_max,
-            copy_rate,
         )
 
     def figures(self):
@@ -380,22 +306,16 @@ def test_a_region_that_does_not_answer_gets_another_channel_now_and_then():
     assert sorted(closed) == [1, 2, 3, 4]
 
 
-def test_a_region_that_is_too_far_behind_gets_a_copy(monkeypatch):
+def test_changes_wait_until_the_table_is_migrated(monkeypatch):
     monkeypatch.setattr("storagenode.workers.regions.sender.RETRY_S", (0.0,))
 
     async def work():
-        sending = Sending(backlog_max=5)
-        away = sending.services[THERE]
+        sending = Sending(is_migrated=False)
         sending.here.written(put("a", 1))
-        await sending.until(lambda: sending.is_same() and sending.has_noted())
-        away.is_away = True
-        sending.here.written(delete("a"))
-        for number in range(8):
-            sending.here.written(put("b", number))
-        feed = sending.here.replica.feed
-        await sending.until(lambda: sending.here.replica.feed.sent_to(THERE).copied == b"")
-        assert sending.here.replica.feed.sent_to(THERE).position > feed.sent_to(THERE).position
-        away.is_away = False
+        turns = iter(range(100))
+        await sending.until(lambda: next(turns, None) is None)
+        assert (sending.services[THERE].calls, sending.figures()[0]) == (0, 1)
+        configure(sending.here, b"1")
         await sending.until(lambda: sending.is_same() and sending.has_noted())
         await sending.end()
 
@@ -406,7 +326,7 @@ def repairing(feed, epoch=b"1", replica_id=5):
     """The next rules, by which all other regions pull."""
     rule = feed.rules.replication
     repair = RepairRule(4, [PeerRule(name, replica_id, True) for name in rule.peers], epoch)
-    rule = structs.replace(rule, repair=repair if replica_id else None)
+    rule = structs.replace(rule, repair=repair)
     return structs.replace(feed.rules, version=feed.rules.version + 1, replication=rule)
 
 
@@ -423,12 +343,11 @@ def configure(region, epoch):
         (None, 5, SentTo(THERE, 9, COPY_DONE, replica_id=5)),
         (SentTo(THERE, 3, COPY_DONE, replica_id=4), 5, SentTo(THERE, 9, COPY_DONE, replica_id=5)),
         (SentTo(THERE, 3, COPY_DONE), 5, SentTo(THERE, 3, COPY_DONE, replica_id=5)),
-        (SentTo(THERE, 3, b"dk"), 5, SentTo(THERE, 3, COPY_DONE, replica_id=5, skipped_us=7000)),
-        (SentTo(THERE, 3, COPY_DONE, replica_id=5), 0, SentTo(THERE, 3)),
+        (SentTo(THERE, 3, b"dk"), 5, SentTo(THERE, 3, COPY_DONE, replica_id=5)),
     ],
-    ids=["new", "another replica", "upgraded", "upgraded during a copy", "an older admin"],
+    ids=["new", "another replica", "migrated", "migrated during a copy"],
 )
-def test_only_a_replica_that_cannot_pull_gets_a_copy(before, replica_id, after):
+def test_only_another_replica_loses_the_backlog(before, replica_id, after):
     feed = structs.replace(Region().replica.feed, sent=[before] if before else [])
     assert configured(feed, repairing(feed, replica_id=replica_id), 9, 7).sent[0] == after
     _, child = divided(structs.replace(feed, sent=[after]), 7, 11, 0)
@@ -466,38 +385,6 @@ def test_a_dropped_backlog_shows_until_the_next_epoch(changes, is_dropped):
             assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_shown
             assert sending.metric("copying_partitions") == is_shown
         assert len(sending.services[THERE].region.items()) == 2 - is_dropped
-        await sending.end()
-
-    run(work)
-
-
-def test_copies_have_a_rate_and_changes_do_not_wait_for_it(monkeypatch):
-    page = 10
-    monkeypatch.setattr("storagenode.workers.regions.older_regions.PAGE_ITEMS", page)
-    monkeypatch.setattr("storagenode.workers.regions.sender.BYTES_MAX", 2 * page * COPIED_BYTES_MIN)
-
-    async def work():
-        count, rate = 8 * page, 50 * COPIED_BYTES_MIN
-        sending = Sending(copy_rate=rate)
-        here, now = sending.here, sending.here.environment.now
-        for number in range(count):
-            here.written(put(f"i{number}", number))
-        new = [SentTo(name, here.replica.feed_position) for name in sending.services]
-        here.replica.change_feed(lambda state, position, now: FeedChange(sent=new))
-        here.environment.turn()
-        here.settle()
-        begun = now()
-        there = sending.services[THERE].region
-        await sending.until(lambda: now() - begun > 1)
-        here.written(put("new", 1))
-        changed = now()
-        await sending.until(lambda: key("new") in there.items())
-        assert now() - changed < 0.2
-        assert len(there.items()) < count
-        await sending.until(lambda: sending.is_same() and sending.has_noted())
-        # (Two regions get them; the first ones and the last page cost no time.)
-        whole_s = 2 * count * COPIED_BYTES_MIN / rate
-        assert whole_s * 0.4 < now() - begun < whole_s * 1.1
         await sending.end()
 
     run(work)

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
+from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.regions import Replication, TableReplica
 from proto.wire.feed_messages import TableRules
 from proto.wire.region_messages import COPY_DONE, RegionRule, SentTo
@@ -90,6 +91,7 @@ class Link:
 
     def node(self):
         replication = Replication("id", "here", (TableReplica(THERE, "ACTIVE"),))
+        replication = with_member(replication, "here", Member(1, State.ACTIVE))
         table = SimpleNamespace(name="t", key_refusal="", replication=replication)
         view = SimpleNamespace(tables_by_id={1: table}, settings={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
