@@ -3,7 +3,6 @@
 import logging
 from typing import Final
 
-from datamodel.catalog.global_tables.older_regions.restores import sweep_order
 from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.global_tables.watching import (
     WATCHED,
@@ -13,6 +12,7 @@ from datamodel.catalog.global_tables.watching import (
     next_row,
     state_of,
 )
+from datamodel.catalog.migrations.restores import sweep_order
 from datamodel.catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update

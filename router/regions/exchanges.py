@@ -25,11 +25,11 @@ from datamodel.catalog.global_tables.membership import (
     replication_of,
     with_their_settings,
 )
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.global_tables.replica_scaling import targets_to_set
 from datamodel.catalog.global_tables.replica_updates import replica_of
 from datamodel.catalog.jobs import replication_job, sharing_job
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
 from datamodel.catalog.stored_rows import parse_row

@@ -17,15 +17,15 @@ from datamodel.catalog.global_tables.membership import (
     with_new_replica,
     with_their_settings,
 )
-from datamodel.catalog.global_tables.older_regions.adoption import (
+from datamodel.catalog.global_tables.repairs import horizon_us
+from datamodel.catalog.global_tables.watching import held_beat, is_watched
+from datamodel.catalog.migrations.adoption import (
     adopted,
     is_asked_for,
     is_replica,
     with_their_members,
 )
-from datamodel.catalog.global_tables.older_regions.departures import has_given_up
-from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.global_tables.watching import held_beat, is_watched
+from datamodel.catalog.migrations.departures import has_given_up
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 import grpc
 
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.older_regions.departures import departure_ms
 from datamodel.catalog.global_tables.watching import why_refused
+from datamodel.catalog.migrations.departures import departure_ms
 from datamodel.catalog.regions import Replication, is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -6,8 +6,8 @@ from datamodel.catalog.global_tables.ended_replicas import ended_record, surplus
 from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import own_member, replication_of, with_event
 from datamodel.catalog.global_tables.next_steps import is_alone
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import RowWrite, insert, remove, update

@@ -20,10 +20,10 @@ from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.older_regions.restores import after_recovery
 from datamodel.catalog.global_tables.restarts import after_loss
 from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.migrations.restores import after_recovery
 from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import RowWrite, insert, remove, update

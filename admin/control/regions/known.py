@@ -24,9 +24,9 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
 )
 from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
-from datamodel.catalog.global_tables.older_regions.departures import with_departures
 from datamodel.catalog.global_tables.repairs import with_repair_requested
+from datamodel.catalog.migrations.adoption import adopted
+from datamodel.catalog.migrations.departures import with_departures
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription

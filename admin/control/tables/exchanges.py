@@ -10,7 +10,7 @@ from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from datamodel.catalog.global_tables.members import Member
 from datamodel.catalog.global_tables.membership import heard, replication_of
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.stored_rows import row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, Proof

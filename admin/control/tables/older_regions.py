@@ -29,8 +29,6 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_members,
 )
-from datamodel.catalog.global_tables.older_regions import adoption, restores
-from datamodel.catalog.global_tables.older_regions.departures import has_given_up, older_peers
 from datamodel.catalog.global_tables.repairs import can_all_repair, epoch_of, handover_ms
 from datamodel.catalog.global_tables.shared_settings import merged
 from datamodel.catalog.global_tables.watching import (
@@ -43,6 +41,8 @@ from datamodel.catalog.global_tables.watching import (
 )
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.migrations import adoption, restores
+from datamodel.catalog.migrations.departures import has_given_up, older_peers
 from datamodel.catalog.rows import REGIONS, JobRow, SettingRow, TableRow
 from datamodel.catalog.stored_rows import row_item
 from proto.replication_pb2 import Proof, ShareTableRequest, ShareTableResponse

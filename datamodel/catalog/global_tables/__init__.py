@@ -2,5 +2,5 @@
 
 Lives here: requests on replicas, settings that are the same everywhere and those of single replicas. Never here:
 versions of items, and which regions there are (`datamodel.catalog.regions`). Read `shared_settings.py` first,
-then `members.py`, `membership.py` and `next_steps.py`. What only older releases need is in `older_regions/`.
+then `members.py`, `membership.py` and `next_steps.py`.
 """

@@ -22,7 +22,7 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_new_replica,
 )
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import Replication, TableReplica, have_numbers_of_their_own
 from datamodel.catalog.tables.table_descriptions import INVALID, TableDescription
 from datamodel.errors import (

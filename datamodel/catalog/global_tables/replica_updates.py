@@ -28,7 +28,6 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_new_replica,
 )
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
     MAX_READ,
@@ -39,6 +38,7 @@ from datamodel.catalog.global_tables.shared_settings import (
     with_settings,
     with_throughput,
 )
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import (
     LEGACY_VERSION,
     Replication,

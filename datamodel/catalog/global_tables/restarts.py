@@ -13,10 +13,10 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from datamodel.catalog.global_tables.members import members_of
-from datamodel.catalog.global_tables.older_regions.departures import older_peers, with_new_copies
 from datamodel.catalog.global_tables.repairs import last_request_ms, with_repair_requested
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of, states
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
+from datamodel.catalog.migrations.departures import older_peers, with_new_copies
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription

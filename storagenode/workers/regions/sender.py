@@ -19,8 +19,8 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.older_regions.departures import departure_ms
 from datamodel.catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
+from datamodel.catalog.migrations.departures import departure_ms
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.stored_items import LockedRecord

@@ -8,10 +8,10 @@ import pytest
 from admin.control.jobs import NotYet
 from admin.control.tables.older_regions import CLOCK_SLACK_US, DOWNGRADE_S, OlderRegions
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.watching import WATCH, WATCHED, Watch, next_row
 from datamodel.catalog.job_kinds import DISASSOCIATE, Step
 from datamodel.catalog.json_rows import table_text
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow
 from runtime.cluster.item_versions import VersionReader

@@ -7,16 +7,16 @@ import pytest
 
 from datamodel.catalog.global_tables.members import Event, Member, State, members_of, with_member
 from datamodel.catalog.global_tables.membership import with_event, with_new_replica
-from datamodel.catalog.global_tables.older_regions import restores
-from datamodel.catalog.global_tables.older_regions.adoption import (
+from datamodel.catalog.global_tables.watching import OLDER, WATCH, Watch, Watched, next_row
+from datamodel.catalog.job_kinds import DELETE_TABLE
+from datamodel.catalog.migrations import restores
+from datamodel.catalog.migrations.adoption import (
     adopted,
     is_shut_out,
     observed,
     with_progress_of,
 )
-from datamodel.catalog.global_tables.older_regions.departures import copy_number, departure_ms
-from datamodel.catalog.global_tables.watching import OLDER, WATCH, Watch, Watched, next_row
-from datamodel.catalog.job_kinds import DELETE_TABLE
+from datamodel.catalog.migrations.departures import copy_number, departure_ms
 from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
 from datamodel.catalog.rows import NodeRow, SettingRow
 from tests.unit.admin.harness import TABLE, global_table

@@ -13,9 +13,9 @@ from typing import Final
 
 from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import replication_of, with_event
-from datamodel.catalog.global_tables.older_regions.adoption import adopted
-from datamodel.catalog.global_tables.older_regions.departures import older_peers
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, Watched, state_of
+from datamodel.catalog.migrations.adoption import adopted
+from datamodel.catalog.migrations.departures import older_peers
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 

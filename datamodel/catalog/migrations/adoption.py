@@ -22,16 +22,16 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_members,
 )
-from datamodel.catalog.global_tables.older_regions.departures import (
+from datamodel.catalog.global_tables.repairs import horizon_us
+from datamodel.catalog.job_kinds import DISASSOCIATE, Step
+from datamodel.catalog.json_rows import table_text
+from datamodel.catalog.migrations.departures import (
     departure_ms,
     has_given_up,
     older_peers,
     with_departures,
     with_new_copies,
 )
-from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.job_kinds import DISASSOCIATE, Step
-from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import JobRow, NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
