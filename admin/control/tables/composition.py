@@ -9,7 +9,7 @@ from admin.control.tables.older_regions import OlderRegions
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
 from admin.control.tables.region_jobs import RegionJobs
-from admin.control.tables.settings_jobs import SettingsJobs
+from admin.control.tables.settings_jobs import SettingsJobs, SettingsReconciler
 from admin.control.tables.shard_ids import ShardIdReconciler
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
@@ -56,6 +56,7 @@ class TablesFeature(Feature):
             PolicyReconciler(catalog),
             exchanges,
             ThroughputUseReconciler(catalog, client),
+            SettingsReconciler(catalog, clock),
         )
 
     def handlers(self) -> dict[JobKind, Handler]:

@@ -27,6 +27,7 @@ from datamodel.catalog.job_kinds import (
     Step,
 )
 from datamodel.catalog.rows import JobRow, PartitionRow
+from datamodel.catalog.tables.global_index_updates import with_indexes
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from proto.wire.messages import Stats, StatsReply
@@ -160,20 +161,6 @@ class IndexJobs:
         await self._partitions.wait_for_splits(job.table_id, index.number)
         await self._partitions.close(await self._rows(job, index.number))
         kept = tuple(i for i in table.global_indexes if i.number != index.number)
-        changed = replace(
-            table,
-            global_indexes=kept,
-            attribute_definitions=_used_definitions(table, kept),
-            version=table.version + 1,
-        )
+        changed = replace(with_indexes(table, kept), version=table.version + 1)
         await self._catalog.write([remove(job), update(changed)])
         return None
-
-
-def _used_definitions(
-    table: TableDescription, indexes: tuple[GlobalIndex, ...]
-) -> tuple[tuple[str, str], ...]:
-    """Definitions of attributes that some key still has."""
-    used = {*table.key_schema.names, *(index.sort_name for index in table.local_indexes)}
-    used.update(name for index in indexes for name, _ in index.defined_attributes)
-    return tuple((name, kind) for name, kind in table.attribute_definitions if name in used)

@@ -5,18 +5,30 @@
 The job runs in the region where the change was made. A region that receives something new runs one too, and one
 that receives nothing new does not, so the spreading ends. The job does not wait for a region that is away, because
 heartbeats show what that one lacks. Of several jobs the newest does the work of all.
+
+A reconciler begins the job for a table that differs from its settings although nothing has changed, as after an
+upgrade from a release that let them contradict each other.
 """
 
+import logging
 from collections.abc import Callable
+from typing import Final
 
 from admin.control.jobs import Handler, Waits
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.control.tables.exchanges import Exchanges
 from datamodel.catalog.global_tables.membership import live_members
-from datamodel.catalog.global_tables.shared_settings import aligned, is_aligned
+from datamodel.catalog.global_tables.shared_settings import aligned, is_aligned, overruled_changes
 from datamodel.catalog.job_kinds import SHARE_SETTINGS, JobKind
-from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.jobs import change_jobs, sharing_job, sharing_prefix
 from datamodel.catalog.rows import JobRow, jobs_range
 from runtime.cluster.catalog import CatalogClient, insert, remove, update
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 30.0
+"""Seconds between the reconciler's runs. Changes do not wait for it, because each comes with its job."""
 
 
 class SettingsJobs:
@@ -54,6 +66,31 @@ class SettingsJobs:
             raise Waits("an index is in the way of another one")
         await self._catalog.write([remove(job)])
         return None
+
+
+class SettingsReconciler(Reconciler):
+    """The reconciler that keeps global tables as their settings say, and logs the changes that were overruled."""
+
+    name = "shared_settings"
+
+    def __init__(self, catalog: CatalogClient, wall_clock: Callable[[], float]) -> None:
+        self.schedule = Schedule(INTERVAL_S)
+        self._catalog, self._wall_clock = catalog, wall_clock
+        self._logged: set[str] = set()
+
+    async def reconcile(self) -> None:
+        """Begin the job of each table that needs it and has none."""
+        view, now_ms = self._catalog.view, int(self._wall_clock() * 1000)
+        tables = [each for each in view.tables.values() if each.replication and each.serves_items]
+        overruled = {text for table in tables for text in overruled_changes(table)}
+        for text in sorted(overruled - self._logged):
+            log.warning("a change of a global table was overruled", extra={"change": text})
+        self._logged = overruled
+        for table in tables:
+            if aligned(table, now_ms) is table:
+                continue
+            if not any(name.startswith(sharing_prefix(table.table_id)) for name in view.jobs):
+                await self._catalog.write([insert(sharing_job(table, now_ms))])
 
 
 async def is_outdone(catalog: CatalogClient, job: JobRow) -> bool:

@@ -3,7 +3,8 @@
 A change in a region leaves the setting's new value in the table's row, with its time and the region (`noted`).
 Regions give each other all that they have of these, and each keeps the newest state of every setting (`merged`):
 whatever order they receive changes in, and however often, they end with the same. Then each brings its own table to
-them (`aligned`), indexes as soon as the one that is in the way is gone.
+them (`aligned`), indexes as soon as the one that is in the way is gone. Where settings contradict each other,
+`conflicts` says which hold.
 
     mode, write, max-write   billing mode; provisioned write units; the limit on demand
     read, max-read, class    the same for reads, and the table class, unless a replica has its own
@@ -14,6 +15,7 @@ them (`aligned`), indexes as soon as the one that is in the way is gone.
     locked@<region>          why that replica's key cannot be used (`locked_replicas`); null: it can
     unprotected@<region>     that replica's TableId while it may be disassociated (`disassociation`)
     restarted@<region>       that region has asked for the others' settings (`restarts`)
+    changes@<region>         that region's last changes of indexes, billing mode and time to live (`conflicts`)
     <setting>@<region>       of that region's replica alone; null: as all
 
 What was never changed since there are replicas is not noted: a replica begins as a copy of its table. The stream
@@ -24,19 +26,28 @@ reaches, as recorded on the service in 2026 by the authors of an AWS controller 
 296).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from hashlib import blake2b
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from datamodel.catalog.cluster_backups.wording import time_text
+from datamodel.catalog.global_tables.conflicts import (
+    CHANGES,
+    Overruled,
+    listed_changes,
+    misfit,
+    replaced_changes,
+)
 from datamodel.catalog.regions import Replication, SharedSetting
 from datamodel.catalog.tables.encryption import KeyName, changing_to
-from datamodel.catalog.tables.global_index_updates import on_demand_indexes
+from datamodel.catalog.tables.global_index_updates import on_demand_indexes, with_indexes
 from datamodel.catalog.tables.table_descriptions import (
     ON_DEMAND_WARM_READ_UNITS,
     ON_DEMAND_WARM_WRITE_UNITS,
+    BillingMode,
     Provisioned,
     TableDescription,
     TimeToLive,
@@ -174,7 +185,34 @@ def noted(
     known = {each.name for each in replication.settings}
     own = (of_region(name, replication.region) for name in changed)
     changed |= dict.fromkeys((name for name in own if name in known), _NULL)
-    return with_settings(after, changed, now_ms)
+    if not any(map(_is_definition, changed)):
+        return with_settings(after, changed, now_ms)
+    return _with_definition(before, after, changed, now_ms)
+
+
+def _with_definition(
+    before: TableDescription, after: TableDescription, changed: Mapping[str, str], now_ms: int
+) -> TableDescription:
+    """Return `after` with changes noted, among which is one of an index, the billing mode or the time to live."""
+    replication = after.replication
+    assert replication is not None, "only global tables share settings"
+    known = {each.name: each for each in replication.settings}
+    # What was overruled must not come into force by surprise, now that what was in its way goes.
+    still = {each.name for each in _definition_of(with_settings(after, changed, now_ms)).overruled}
+    values = _values(after)
+    ended = {
+        name: values.get(name, _NULL)
+        for name, *_ in _definition_of(before).overruled
+        if name not in (*still, *changed) and values.get(name) != known[name].value
+    }
+    changed = {**changed, **ended}
+    # A new index is younger than all that this region knows, whatever the clocks say.
+    is_new = any(_is_index(name) and value != _NULL for name, value in changed.items())
+    earlier = (name for name in known if name in changed or (is_new and _is_index(name)))
+    time_ms = max([now_ms, *(known[name].changed_ms + 1 for name in earlier)])
+    listed = {name: value for name, value in changed.items() if _is_definition(name)}
+    changes = {CHANGES + replication.region: listed_changes(replication, listed, time_ms, ended)}
+    return with_settings(with_settings(after, changed, time_ms), changes, now_ms)
 
 
 def with_keys(
@@ -263,6 +301,98 @@ def _is_index(name: str) -> bool:
     return name.startswith(f"{INDEX}/")
 
 
+def _is_definition(name: str) -> bool:
+    return name in (MODE, TTL) or _is_index(name)
+
+
+# --- the definition that the settings give ---------------------------------------------------------------
+
+
+class _Definition(NamedTuple):
+    """A definition that CreateTable would accept, and the settings that it goes against.
+
+    Attributes:
+        mode: The billing mode.
+        indexes: Each index that somebody made or deleted, by name, the oldest first; None if it shall not exist.
+        overruled: The settings that do not hold.
+    """
+
+    mode: BillingMode
+    indexes: Mapping[str, GlobalIndex | None]
+    overruled: list[Overruled]
+
+
+def _definition_of(table: TableDescription) -> _Definition:
+    """Apply the rule of `conflicts` to a table's settings."""
+    replication = table.replication
+    if replication is None:
+        return _Definition(table.billing_mode, {}, [])
+    known = {each.name: each for each in replication.settings}
+    # An index without a setting is older than the replicas, so every region has it.
+    admitted = [
+        each
+        for each in table.global_indexes
+        if each.status != "DELETING" and of_index(INDEX, each.name) not in known
+    ]
+    indexes: dict[str, GlobalIndex | None] = {}
+    lost = []
+    settings = (each for each in replication.settings if _is_index(each.name))
+    for each in sorted(settings, key=lambda each: (each.rank, each.name)):
+        name = each.name.partition("/")[2]
+        indexes[name] = None
+        if each.value == _NULL:
+            continue
+        index = _decoded(name, each.value)
+        if reason := misfit(table, admitted, index):
+            lost.append(Overruled(each.name, each.region, each.changed_ms, reason))
+        else:
+            indexes[name] = index
+            admitted.append(index)
+    mode = _effective(known, MODE, replication.region) or table.billing_mode
+    vector = next((each for each in admitted if each.vector is not None), None)
+    if vector is not None and mode == "PROVISIONED":
+        mode = "PAY_PER_REQUEST"
+        if asked := _found(known, MODE, replication.region):
+            reason = f"the vector index {vector.name} needs PAY_PER_REQUEST"
+            lost.append(Overruled(MODE, asked.region, asked.changed_ms, reason))
+    return _Definition(mode, indexes, lost)
+
+
+def _decoded(name: str, value: str) -> GlobalIndex:
+    """Return the index of a setting's value, without a number and without throughput."""
+    partition_keys, sort_keys, projection, attributes, *vector = msgspec.json.decode(value)
+    return GlobalIndex(
+        name,
+        0,
+        tuple((key, kind) for key, kind in partition_keys),
+        tuple((key, kind) for key, kind in sort_keys),
+        projection,
+        tuple(attributes),
+        is_added=True,
+        vector=msgspec.convert(vector, VectorSpec) if vector else None,
+    )
+
+
+def overruled_changes(table: TableDescription) -> list[str]:
+    """Return a sentence for each change of a table's definition that was lost to one in another region."""
+    if table.replication is None:
+        return []
+    return [
+        f"{table.name}: the change of {_subject(name)} in {region} at {time_text(changed_ms)} "
+        f"was overruled: {reason}"
+        for name, region, changed_ms, reason in (
+            *_definition_of(table).overruled,
+            *replaced_changes(table.replication),
+        )
+    ]
+
+
+def _subject(name: str) -> str:
+    if _is_index(name):
+        return f"the index {name.partition('/')[2]}"
+    return "the billing mode" if name == MODE else "the time to live"
+
+
 # --- bringing a table to its settings --------------------------------------------------------------------
 
 
@@ -281,10 +411,11 @@ def aligned(table: TableDescription, now_ms: int) -> TableDescription:
 
 
 def is_aligned(table: TableDescription) -> bool:
-    """Whether no index has to be created, deleted or replaced."""
-    return all(
-        (index is None and wanted is None) or (index is not None and _is_as(index, wanted))
-        for index, wanted in _indexes(table)
+    """Whether no index has to be created, deleted or replaced, and the billing mode waits for none."""
+    definition = _definition_of(table)
+    return table.billing_mode == definition.mode and all(
+        wanted is None if (index := table.global_index(name)) is None else _is_as(index, wanted)
+        for name, wanted in definition.indexes.items()
     )
 
 
@@ -295,7 +426,8 @@ def with_throughput(table: TableDescription, now_ms: int) -> TableDescription:
         return table
     region = replication.region
     known = {each.name: each for each in replication.settings}
-    mode = _effective(known, MODE, region) or table.billing_mode
+    # A vector index that is to go keeps the table on demand until it is gone.
+    mode = "PAY_PER_REQUEST" if table.vector_indexes else _definition_of(table).mode
     if mode != table.billing_mode and mode == "PAY_PER_REQUEST":
         table = replace(
             table,
@@ -313,13 +445,12 @@ def with_throughput(table: TableDescription, now_ms: int) -> TableDescription:
         table_class = _effective(known, CLASS, region)
         if table_class != table.table_class:
             table = replace(table, table_class=table_class, table_class_ms=now_ms)
+    table = replace(table, **_units(known, region, table, table, None, now_ms))
     indexes = tuple(
         replace(index, **_units(known, region, table, index, index.name, now_ms))
         for index in table.global_indexes
     )
-    return replace(
-        table, global_indexes=indexes, **_units(known, region, table, table, None, now_ms)
-    )
+    return replace(table, global_indexes=indexes)
 
 
 def _units(
@@ -345,8 +476,11 @@ def _units(
     }
     if table.billing_mode == "PAY_PER_REQUEST":
         return changed
-    read = wanted(READ, part.read_units) or part.read_units or 1
-    write = wanted(WRITE, part.write_units) or part.write_units or 1
+    # An index that was made on demand, while another region provisioned the table, has the table's units until
+    # it gets its own. With fewer it would throttle the table's writes.
+    default = table if of_index(INDEX, index) in known else part
+    read = wanted(READ, default.read_units) or default.read_units or 1
+    write = wanted(WRITE, default.write_units) or default.write_units or 1
     changed |= {
         "read_units": read,
         "write_units": write,
@@ -387,10 +521,12 @@ def _with_time_to_live(table: TableDescription, now_ms: int) -> TableDescription
 
 
 def _with_indexes(table: TableDescription) -> TableDescription:
-    """The table with the indexes that it lacks, and those going that it should not have."""
-    for index, wanted in list(_indexes(table)):
+    """The table with those indexes going that it should not have, and with the missing ones that fit already."""
+    definition = _definition_of(table)
+    for name, wanted in definition.indexes.items():
+        index = table.global_index(name)
         if index is None:
-            if wanted is not None:
+            if wanted is not None and not misfit(table, table.global_indexes, wanted):
                 table = _with_index(table, wanted)
         elif not _is_as(index, wanted) and (index.status == "ACTIVE" or index.is_backfilling):
             gone = replace(index, status="DELETING", is_backfilling=False)
@@ -399,57 +535,28 @@ def _with_indexes(table: TableDescription) -> TableDescription:
                 rules_version=table.rules_version + 1,
                 status="UPDATING",
             )
-    return table
+    # Release 1.0.0rc1 could leave an attribute with the type that a deleted index had given it.
+    return with_indexes(table, table.global_indexes)
 
 
 def _with_index(table: TableDescription, index: GlobalIndex) -> TableDescription:
-    index = replace(index, number=table.next_index_number)
-    known = {name for name, _ in table.attribute_definitions}
-    added = tuple(dict.fromkeys(key for key in index.defined_attributes if key[0] not in known))
+    replication = table.replication
+    assert replication is not None, "it has settings"
+    if table.billing_mode == "PAY_PER_REQUEST":
+        index = replace(
+            index,
+            warm_read_units=ON_DEMAND_WARM_READ_UNITS,
+            warm_write_units=ON_DEMAND_WARM_WRITE_UNITS,
+        )
+    known = {each.name: each for each in replication.settings}
+    units = _units(known, replication.region, table, index, index.name, 0)
+    index = replace(index, number=table.next_index_number, **units)
     return replace(
-        table,
-        global_indexes=(*table.global_indexes, index),
+        with_indexes(table, (*table.global_indexes, index)),
         next_index_number=index.number + 1,
-        attribute_definitions=(*table.attribute_definitions, *added),
         rules_version=table.rules_version + 1,
         status="UPDATING",
     )
-
-
-def _indexes(table: TableDescription) -> Iterator[tuple[GlobalIndex | None, GlobalIndex | None]]:
-    """Each index that somebody made or deleted: as it is here, and as it shall be."""
-    replication = table.replication
-    settings = () if replication is None else replication.settings
-    known = {each.name: each for each in settings}
-    for each in settings:
-        if not _is_index(each.name):
-            continue
-        name = each.name.partition("/")[2]
-        definition = msgspec.json.decode(each.value)
-        wanted = None
-        if definition is not None:
-            partition_keys, sort_keys, projection, attributes, *vector = definition
-            wanted = GlobalIndex(
-                name,
-                0,
-                tuple((key, kind) for key, kind in partition_keys),
-                tuple((key, kind) for key, kind in sort_keys),
-                projection,
-                tuple(attributes),
-                is_added=True,
-                vector=msgspec.convert(vector, VectorSpec) if vector else None,
-            )
-            assert replication is not None, "it has settings"
-            if table.billing_mode == "PAY_PER_REQUEST":
-                wanted = replace(
-                    wanted,
-                    warm_read_units=ON_DEMAND_WARM_READ_UNITS,
-                    warm_write_units=ON_DEMAND_WARM_WRITE_UNITS,
-                )
-            units = _units(known, replication.region, table, wanted, name, 0)
-            units = {key: units[key] for key in units if not key.startswith(("incr", "decr"))}
-            wanted = replace(wanted, **units)
-        yield table.global_index(name), wanted
 
 
 def _is_as(index: GlobalIndex, wanted: GlobalIndex | None) -> bool:

@@ -550,6 +550,17 @@ def _with_warm(warm: WarmThroughput, index: GlobalIndex) -> GlobalIndex:
     )
 
 
+def with_indexes(table: TableDescription, indexes: Sequence[GlobalIndex]) -> TableDescription:
+    """Return the table with these global indexes, and with the definitions of exactly the attributes in use."""
+    own = {*table.key_schema.names, *(index.sort_name for index in table.local_indexes)}
+    types = {name: kind for name, kind in table.attribute_definitions if name in own}
+    for index in sorted(indexes, key=lambda each: each.status == "DELETING"):
+        types = dict(index.defined_attributes) | types
+    names = dict.fromkeys((*(name for name, _ in table.attribute_definitions), *types))
+    definitions = tuple((name, types[name]) for name in names if name in types)
+    return replace(table, global_indexes=tuple(indexes), attribute_definitions=definitions)
+
+
 # --- switches of the table's mode ------------------------------------------------------------------------
 
 
