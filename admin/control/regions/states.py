@@ -8,6 +8,7 @@ from admin.control.regions.restores import restore_notes, stage_of
 from admin.control.regions.survey import ReplicaSurvey
 from admin.control.regions.verdicts import FILLING, OUT_OF_SERVICE, REPAIRING
 from datamodel.catalog.global_tables.locked_replicas import lock_in
+from datamodel.catalog.global_tables.shared_settings import overruled_changes
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.strong_tables.regions import stretch_regions
@@ -84,6 +85,7 @@ async def region_states(
     notes = [
         *sorted(locked),
         *sorted(waiting),
+        *sorted(text for table in tables for text in overruled_changes(table)),
         *_strong_notes(view),
         *restore_notes(view.settings, client.cluster_id, region, verdicts, with_past=True),
     ]
