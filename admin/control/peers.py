@@ -8,6 +8,7 @@ import msgspec
 
 from admin.control.jobs import NotYet
 from datamodel.catalog.global_tables.watching import held_beat
+from datamodel.catalog.migrations.steps import UPGRADE_ADVICE
 from datamodel.catalog.rows import REGIONS, TableRow
 from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -22,12 +23,14 @@ class CallFailed(NotYet):
     """Another region has refused a call, or has not answered it.
 
     Attributes:
-        code: The call's status. UNIMPLEMENTED comes from a router of an older release.
+        code: The call's status.
     """
 
     def __init__(self, region: str, error: grpc.aio.AioRpcError) -> None:
-        super().__init__(f"{region}: {error.code().name}: {error.details()}")
         self.code = error.code()
+        is_unknown = self.code is grpc.StatusCode.UNIMPLEMENTED
+        details = UPGRADE_ADVICE if is_unknown else error.details()
+        super().__init__(f"{region}: {self.code.name}: {details}")
 
 
 class Peers:

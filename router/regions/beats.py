@@ -31,9 +31,7 @@ async def take_beat(
         CatalogUnavailable: It cannot be done now.
     """
     name = WATCHED + request.region
-    theirs = Watch(
-        request.cluster_id, request.beat, request.horizon_us, request.stage, request.found_ms
-    )
+    theirs = Watch(request.cluster_id, request.beat, stage=request.stage, found_ms=request.found_ms)
 
     async def plan() -> WritePlan[tuple[Watched, Watched, bool]]:
         row = await catalog.fetch(SettingRow, name)

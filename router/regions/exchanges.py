@@ -137,7 +137,6 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
     catalog, now = call.services.catalog, now_ms(call)
     replication = first_replication(replication_of(theirs), call.services.region)
     draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
-    draft = adopted(draft, catalog.view.current_nodes())
     check_nodes_can_hold(draft, catalog.view)  # before auto scaling is set up for it
     await set_targets(targets_to_set(draft, None), call)
     counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))

@@ -12,7 +12,7 @@ import grpc
 
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.watching import why_refused
-from datamodel.catalog.migrations.departures import departure_ms
+from datamodel.catalog.migrations.steps import UPGRADE_ADVICE
 from datamodel.catalog.regions import Replication, is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -35,7 +35,6 @@ from router.context import RequestContext, Services
 from router.regions.beats import take_beat
 from router.regions.comparing import Comparisons
 from router.regions.exchanges import exchange
-from router.regions.older_regions import share_table
 from router.regions.pulls import answer_pull
 from router.regions.shared_tables import (
     ANOTHER_REGION,
@@ -69,7 +68,6 @@ _Compares = TypeVar(
 _Answer = TypeVar("_Answer")
 _OfTable: TypeAlias = (
     replication_pb2.ApplyRequest
-    | replication_pb2.PassedRequest
     | replication_pb2.DigestsRequest
     | replication_pb2.ListVersionsRequest
     | replication_pb2.UnsentRequest
@@ -136,9 +134,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         """Give each partition the versions of its items."""
         entry = self._entry(request)
         self._check_writer(request)
-        if request.departed_ms < departure_ms(entry.description.replication, request.region):
-            reason = f"{request.region} was let go: its replica is none any more"
-            raise _Refused(_Status.FAILED_PRECONDITION, reason)
+        if not request.replica_id:
+            raise _Refused(_Status.FAILED_PRECONDITION, UPGRADE_ADVICE)
         _check_members(entry.description.replication, request)
         prefix = table_range(entry.table_id)[0]
         newest: dict[bytes, _Versioned] = {}
@@ -236,32 +233,12 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             await context.abort(_Status.UNAVAILABLE, str(error))
             raise AssertionError("it was aborted") from error
 
-    async def Passed(  # noqa: N802
-        self, request: replication_pb2.PassedRequest, context: Any
-    ) -> replication_pb2.PassedResponse:
-        """Keep a region of an older release from forgetting any deletion."""
-        try:
-            self._entry(request)
-        except _Refused as refused:
-            await context.abort(refused.status, refused.reason)
-        return replication_pb2.PassedResponse(timestamp=0)
-
     async def ShareTable(  # noqa: N802
         self, request: replication_pb2.ShareTableRequest, context: Any
     ) -> replication_pb2.ShareTableResponse:
-        """Make, change or drop this region's replica for a region of an older release."""
-        try:
-            self._check_meant(request.to)
-            self._check_writer(request)
-            if (answer := await share_table(request, self._services)) is not None:
-                return answer
-            await context.abort(
-                _Status.ALREADY_EXISTS, "this region has no part in that global table"
-            )
-        except _Refused as refused:
-            await context.abort(refused.status, refused.reason)
-        except (DynamoDBError, CatalogUnavailable) as error:
-            await context.abort(_Status.UNAVAILABLE, f"{type(error).__name__}: {error}")
+        """Refuse the call, with the advice that the caller's admin logs."""
+        del request
+        await context.abort(_Status.FAILED_PRECONDITION, UPGRADE_ADVICE)
         raise AssertionError("abort raises")
 
     async def Prove(  # noqa: N802
@@ -360,7 +337,6 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         self,
         request: replication_pb2.ApplyRequest
         | replication_pb2.ExchangeRequest
-        | replication_pb2.ShareTableRequest
         | replication_pb2.PullRequest,
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""
@@ -413,16 +389,11 @@ def _check_members(replication: Replication | None, request: replication_pb2.App
     assert replication is not None, "the table has the request's global id"
     members = members_of(replication)
     own, sender = members.get(replication.region), members.get(request.region)
-    if sender is None:
-        # A row has no members until a new admin adopts it, and the oldest releases do not name themselves.
-        is_member = request.region in ("", *replication.peers)
-    else:
-        is_member = request.replica_id in (0, sender.replica_id) and not sender.has_ended
-    if not is_member:
+    if own is None or sender is None or sender.has_ended or request.replica_id != sender.replica_id:
         reason = f"that table of {request.region} is no member of the global table"
-    elif sender is not None and sender.state is State.STALE:
+    elif sender.state is State.STALE:
         reason = f"the replica in {request.region} is stale"
-    elif own is not None and request.to_replica_id not in (0, own.replica_id):
+    elif request.to_replica_id != own.replica_id:
         reason = f"{replication.region} has another replica than the one that is meant"
     else:
         return

@@ -52,6 +52,12 @@ def check_nodes_can_hold(
         check_nodes_have("a vector index", view)
     if table.kms_key is not None and (before is None or before.kms_key != table.kms_key):
         check_nodes_have("a KMS key", view)
+    is_new_replica = table.replication and not (before and before.replication)
+    if is_new_replica and not all(node.can_repair for node in view.current_nodes()):
+        raise ValidationError(
+            "A table cannot have replicas in other regions while a storage node runs with --no-shared-groups or a "
+            "--data-format-max below 6"
+        )
 
 
 def numbered(

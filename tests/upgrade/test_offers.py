@@ -1,5 +1,6 @@
 """Today's code offers all that the recorded commits did."""
 
+import re
 import sys
 
 import pytest
@@ -35,6 +36,10 @@ WITHDRAWN = {
     for command, names in WITHDRAWN_VARIABLES.items()
     for name in names.split()
 }
+OF_0_X_REGIONS = re.compile(
+    r"grpc \S+\.(Passed|ShareTableRe|Replication/Passed|BeatRequest\.horizon_us)"
+)
+"""What only regions of releases 0.x said to one another."""
 
 
 @pytest.fixture(scope="module")
@@ -46,5 +51,6 @@ def today(cluster):
 def test_what_was_offered_is_still_there(today, kind):
     lines = {line for path in OFFERED.glob("*.txt") for line in path.read_text().splitlines()}
     recorded = {line for line in lines if line.startswith(f"{kind} ")} - WITHDRAWN
+    recorded -= set(filter(OF_0_X_REGIONS.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

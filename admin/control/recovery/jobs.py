@@ -20,7 +20,7 @@ from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.restarts import after_loss
+from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.migrations.restores import after_recovery
@@ -108,7 +108,7 @@ class RecoveryJobs(Feature):
         """Return the writes that have the table's replicas in all regions repair one another."""
         now_ms = int(self._wall_clock() * 1000)
         changed = after_recovery(table, self._catalog.view.settings, int(job.args["sent_us"]))
-        changed = after_loss(changed, f"recovery:{job.created_ms}", now_ms)
+        changed = with_repair_requested(changed, f"recovery:{job.created_ms}", now_ms)
         if changed is table:
             return []
         changed = replace(changed, version=table.version + 1)

@@ -11,7 +11,6 @@ from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.global_tables.restarts import (
     COMPARED,
     STARTS,
-    after_loss,
     count_starts,
     has_restarted,
     silence_cause,
@@ -35,7 +34,7 @@ async def request_repair(
     table_name: str,
     cause: str,
     now_ms: int,
-    change: Callable[[TableRow, str, int], TableRow] = after_loss,
+    change: Callable[[TableRow, str, int], TableRow] = with_repair_requested,
 ) -> None:
     """Have all replicas of a table repair one another, unless this region's last request had the same cause.
 

@@ -10,11 +10,10 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from typing import Final
 
-import grpc
 from msgspec.structs import replace
 
 from admin.control.jobs import NotYet
-from admin.control.peers import CallFailed, Peers
+from admin.control.peers import Peers
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.requests import request_repair
 from admin.control.schedule import Schedule
@@ -120,14 +119,7 @@ class RegionWatcher(Reconciler):
         }
         try:
             answer = await self._beat(region, watch, ours.values())
-        except NotYet as error:
-            if (
-                isinstance(error, CallFailed)
-                and error.code is grpc.StatusCode.UNIMPLEMENTED
-                and not watch.has_lost_time
-            ):
-                await self._unwatch(region)  # its release has no heartbeats
-                return
+        except NotYet:
             await self._store(region, row, replace(watch, silent_ms=watch.silent_ms or now_ms))
             # What differed still does, and so does what has changed here since its last answer.
             known, compared = (
@@ -156,7 +148,6 @@ class RegionWatcher(Reconciler):
             region=self._region,
             cluster_id=watch.cluster_id,
             beat=watch.beat,
-            horizon_us=watch.horizon_us,
             stage=watch.stage,
             found_ms=watch.found_ms,
             tables=tables,
@@ -182,7 +173,7 @@ class RegionWatcher(Reconciler):
     async def _store(self, region: str, row: SettingRow | None, watch: Watch) -> None:
         before = state_of(row, Watch)
         if watch == before or not watch.cluster_id:
-            return  # older routers would refuse every cluster, given a row that names none
+            return  # the region has never answered
         written = next_row(WATCH + region, row, watch)
         await self._catalog.write([insert(written) if row is None else update(written)])
         if not before.cluster_id:

@@ -4,8 +4,9 @@ from collections.abc import Callable
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
+from admin.control.tables.exchanges import Exchanges
 from admin.control.tables.index_jobs import IndexJobs
-from admin.control.tables.older_regions import OlderRegions
+from admin.control.tables.migrations import MigrationReconciler
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
 from admin.control.tables.region_jobs import RegionJobs
@@ -40,21 +41,22 @@ class TablesFeature(Feature):
             catalog, client, context.nodes, context.failure_domain, context.preferred_zone
         )
         tables = TableJobs(catalog, partitions, clock, on_demand_partitions)
-        self.exchanges = exchanges = OlderRegions(catalog, client, context.peers, partitions, clock)
+        self.exchanges = exchanges = Exchanges(catalog, client, context.peers, clock)
+        migrations = MigrationReconciler(catalog, context.peers, clock)
         of_replicas = merge_handlers(
             RegionJobs(catalog, partitions, tables, exchanges, clock).handlers(),
             SettingsJobs(catalog, exchanges, clock).handlers(),
         )
         self._handlers = merge_handlers(
             tables.handlers(),
-            {kind: exchanges.adopting(handler) for kind, handler in of_replicas.items()},
+            {kind: migrations.adopting(handler) for kind, handler in of_replicas.items()},
             IndexJobs(catalog, client, partitions).handlers(),
         )
         self.reconcilers = (
             StreamReconciler(catalog, context.platform.deletion_clock, stream_retention_s),
             ShardIdReconciler(catalog, clock, inspect if platform.on_inspect else None),
             PolicyReconciler(catalog),
-            exchanges,
+            migrations,
             ThroughputUseReconciler(catalog, client),
             SettingsReconciler(catalog, clock),
         )

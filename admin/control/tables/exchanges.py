@@ -11,6 +11,7 @@ from admin.control.peers import Peers
 from datamodel.catalog.global_tables.members import Member
 from datamodel.catalog.global_tables.membership import heard, replication_of
 from datamodel.catalog.migrations.adoption import adopted
+from datamodel.catalog.migrations.steps import may_exchange
 from datamodel.catalog.stored_rows import row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, Proof
@@ -93,6 +94,8 @@ class Exchanges:
 
     async def ask(self, table: TableDescription, region: str) -> Answer:
         """Give a region all settings of a table, and return its answer. Raises `NotYet` if it gives none."""
+        if not may_exchange(replication_of(table), region):
+            raise NotYet(f"the table is not migrated yet, here or in {region}")
         description = msgspec.json.encode(row_item(table))
         request = ExchangeRequest(description=description, **self._peers.caller(region))
         answer = await self._peers.call(region, "Exchange", request, TIMEOUT_S)

@@ -90,7 +90,7 @@ class Member(msgspec.Struct, frozen=True):
             replica.
         state: How far it has advanced.
         incarnation: Raised by the replica's own region alone: 0 until that has made the table.
-        can_repair: Whether its region pulls and serves repairs. Otherwise it runs an older release.
+        can_repair: Whether it pulls and serves repairs: false until it is migrated (`catalog.migrations`).
     """
 
     replica_id: int

@@ -23,9 +23,6 @@ from datamodel.catalog.global_tables.shared_settings import aligned, merged
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
-LET_GO: Final = "let-go:"
-"""The prefix of the settings that order copies for `older_regions`. They are part of the partitions' rules."""
-
 _SHOWN: Final[Mapping[State, ReplicaStatus]] = {
     State.FILLING: "CREATING",
     State.ACTIVE: "ACTIVE",
@@ -227,7 +224,7 @@ def replication_rules(replication: Replication | None) -> object:
     """Return the parts whose change needs a `replicate` job, and for the job's id a new version of the rules."""
     if replication is None:
         return None
-    entries = [each for each in replication.settings if each.name.startswith((MEMBER, LET_GO))]
+    entries = [each for each in replication.settings if each.name.startswith(MEMBER)]
     repairs = epoch_of(replication), horizon_us(replication)
     return replace(replication, settings=()), entries, repairs
 

@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import TypeAlias
 
 from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.global_tables.members import Event, State, members_of
+from datamodel.catalog.global_tables.members import Event, State
 from datamodel.catalog.global_tables.membership import (
     has_lost_its_heirs,
     other_members,
@@ -130,13 +130,10 @@ def next_step(table: TableDescription, order: Order | None, reports: Reports) ->
 
 def _filling(replication: Replication, here: Report) -> NextStep:
     """Decide for a new replica. Its fastest source may be restored, and hold items that others have deleted."""
-    members = members_of(replication)
     awaited = [
         region
         for region in other_members(replication, State.ACTIVE)
-        if region in here.unpulled
-        and members[region].can_repair
-        and not lock_in(replication, region)
+        if region in here.unpulled and not lock_in(replication, region)
     ]
     if here.is_filled and not awaited:
         return Event.FILLED

@@ -64,12 +64,6 @@ def handover_cause(replication: Replication) -> str:
     return str(replication.setting(_REQUEST + replication.region + _HANDOVER) or "")
 
 
-def handover_ms(replication: Replication) -> int:
-    """Return when this region last requested a handover; 0: never."""
-    name = _REQUEST + replication.region + _HANDOVER
-    return next((each.changed_ms for each in replication.settings if each.name == name), 0)
-
-
 def last_request_ms(replication: Replication) -> int:
     """Return when a repair was last requested, except for this region's own handover; 0: never."""
     own = _REQUEST + replication.region + _HANDOVER

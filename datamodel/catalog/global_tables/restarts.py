@@ -13,10 +13,9 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from datamodel.catalog.global_tables.members import members_of
-from datamodel.catalog.global_tables.repairs import last_request_ms, with_repair_requested
+from datamodel.catalog.global_tables.repairs import last_request_ms
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of, states
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
-from datamodel.catalog.migrations.departures import older_peers, with_new_copies
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -103,12 +102,3 @@ def silence_cause(
         if since_ms and now_ms >= max(since_ms, asked_ms) + rest_ms:
             return f"silent:{region}:{now_ms}"
     return ""
-
-
-def after_loss(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
-    """Return the table, in the same version, with what mends a loss of items; itself if it has that already."""
-    if table.replication is None:
-        return table
-    if older_peers(table.replication):
-        table = with_new_copies(table, cause, now_ms)
-    return with_repair_requested(table, cause, now_ms)

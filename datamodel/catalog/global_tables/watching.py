@@ -50,8 +50,8 @@ class Watch(msgspec.Struct, frozen=True):
     Attributes:
         cluster_id: The id of the cluster that answered at its address.
         beat: The last heartbeat that the other region has stored.
-        horizon_us: Only for older releases, which forget no younger deletion. It no longer advances.
-        stage: `OLDER`, or empty. Older releases store further values, which count as empty.
+        horizon_us: Read only by `migrations.restores`. It no longer advances.
+        stage: `OLDER`, or empty. Any other stored value counts as empty.
         found_ms: When it was last found to have lost time; 0: never.
         beat_us: When it stored `beat`, by its own clock; 0 if it does not say.
         silent_ms: Since when it has answered no heartbeat; 0 if it answers.
@@ -76,7 +76,7 @@ class Watched(msgspec.Struct, frozen=True):
 
     Attributes:
         beat: The last heartbeat received.
-        stage: Only processes of older releases set it, until this one takes a heartbeat.
+        stage: Empty, except during the migration of a restored copy (`migrations.restores`).
         found_ms: When the other region last found that this one had lost time; 0: never.
         beat_us: When the last heartbeat came, by this region's clock.
     """
@@ -110,11 +110,6 @@ def next_row(name: str, row: SettingRow | None, state: Watch | Watched) -> Setti
 def held_beat(settings: Settings, region: str) -> int:
     """Return the heartbeat number that writes to a region must carry."""
     return state_of(settings.get(WATCHED + region), Watched).beat
-
-
-def is_watched(settings: Settings, region: str) -> bool:
-    """Return whether another region has answered a heartbeat. Only then would its loss or restore be noticed."""
-    return bool(state_of(settings.get(WATCH + region), Watch).cluster_id)
 
 
 def disagreements(settings: Settings, region: str) -> dict[int, int]:

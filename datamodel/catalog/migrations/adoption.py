@@ -8,7 +8,6 @@ All functions leave the table's version as it is, and return the table itself if
 """
 
 from collections.abc import Collection
-from dataclasses import replace
 from typing import Final
 
 from msgspec import structs
@@ -23,14 +22,10 @@ from datamodel.catalog.global_tables.membership import (
     with_members,
 )
 from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.job_kinds import DISASSOCIATE, Step
-from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.migrations.departures import (
     departure_ms,
     has_given_up,
-    older_peers,
     with_departures,
-    with_new_copies,
 )
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import JobRow, NodeRow
@@ -106,7 +101,7 @@ def next_replica(known: Replication, region: str) -> Member:
 
 
 def with_ability(member: Member, *, can_repair: bool) -> Member:
-    """Return a member's next incarnation, whose region runs this release or an older one."""
+    """Return a member's next incarnation, which is migrated or not."""
     return structs.replace(member, incarnation=member.incarnation + 1, can_repair=can_repair)
 
 
@@ -122,30 +117,6 @@ def with_progress_of(table: TableDescription, job: JobRow, now_ms: int) -> Table
     if "has_left" in job.args or (table.status == "DELETING" and abandoned and abandoned == live):
         return with_event(table, known.region, Event.DETACHED)
     return adopted(with_departures(table, abandoned, now_ms))
-
-
-def notice_jobs(before: TableDescription, ended: TableDescription, now_ms: int) -> list[JobRow]:
-    """Return the job that tells older peers that this region's replica has ended. Others find that out."""
-    if before.replication is None:
-        return []
-    members, last = members_of(replication_of(ended)), replication_of(ended)
-    live = {name for name, each in members.items() if not each.has_ended}
-    told = tuple(TableReplica(r, "ACTIVE") for r in older_peers(before.replication) if r in live)
-    if not told:
-        return []
-    text = table_text(replace(ended, replication=replace(last, replicas=told)))
-    args: dict[str, str | int] = {LAST_ROW: text, IS_SETTLED: 1}
-    mark = ended.table_id, before.version + 1
-    return [
-        replace(DISASSOCIATE.new(mark, ended.name, ended.table_id, now_ms, args), step=Step.SHARE)
-    ]
-
-
-def last_row(table: TableDescription, job: JobRow) -> TableDescription:
-    """Return the row that such a job sends. If several peers stay, only one may have the last writes: they copy."""
-    known = replication_of(table)
-    staying = {*known.peers, *(r for r, each in members_of(known).items() if not each.has_ended)}
-    return with_new_copies(table, job.job_id, job.created_ms) if len(staying) > 1 else table
 
 
 # --- other regions' rows ---------------------------------------------------------------------------------
@@ -178,21 +149,3 @@ def with_their_members(table: TableDescription, theirs: Replication) -> TableDes
         news[theirs.region], members_of(known)[theirs.region], key=lambda each: each.rank
     )
     return heard(table, theirs.region, news, horizon_us(theirs))
-
-
-def observed(member: Member, row: TableDescription | None, *, is_copied: bool) -> Member:
-    """Return the entry of an older member, which cannot speak for itself.
-
-    Args:
-        member: Its entry so far.
-        row: The replica that its region has now.
-        is_copied: Whether this region has copied all items there. Releases up to 0.17.3 serve before that.
-    """
-    if row is None or (member.state is State.LEAVING and row.status != "DELETING"):
-        return member.after(Event.DETACHED)
-    member = structs.replace(member, incarnation=member.incarnation or 1)
-    if row.status == "DELETING":
-        return structs.replace(member, state=State.LEAVING)
-    if not row.for_clients.serves_items:
-        return _filling(member) if member.state is State.ACTIVE else member
-    return member.after(Event.FILLED) if is_copied else member

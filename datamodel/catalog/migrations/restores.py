@@ -1,11 +1,11 @@
 """Keeps data from before the upgrade from bringing back items whose deletion an older release has forgotten. Pure.
 
 Older releases forget a deletion after ten minutes, and have no horizon. Instead a restored region sweeps: it looks
-up each of its items in the others, which refuse its writes until it takes a heartbeat again. An older region still
-does that. This release has no sweep, so it makes the replicas STALE before it takes the heartbeat.
+up each of its items in the others, which refuse its writes until it takes a heartbeat again.
+This release has no sweep, so it makes the replicas STALE before it takes the heartbeat.
 
-No region forgets anything for a table once the routers of one are upgraded. So a copy needs no sweep if a router of
-this release has stored its last heartbeat.
+No region has forgotten anything in that way since a router of this release has stored its heartbeat. So a copy that
+has such a heartbeat needs no sweep.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import replication_of, with_event
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, Watched, state_of
 from datamodel.catalog.migrations.adoption import adopted
-from datamodel.catalog.migrations.departures import older_peers
+from datamodel.catalog.migrations.departures import unmigrated_peers
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
@@ -61,6 +61,6 @@ def made_stale(table: TableDescription) -> TableDescription:
 
 def after_recovery(table: TableDescription, settings: Settings, sent_us: int) -> TableDescription:
     """Return a table that `quorate recover` has set back to `sent_us` or later; STALE if that needs a sweep."""
-    peers = [] if table.replication is None else older_peers(table.replication)
+    peers = [] if table.replication is None else unmigrated_peers(table.replication)
     horizons = (state_of(settings.get(WATCH + each), Watch).horizon_us for each in peers)
     return made_stale(table) if sent_us < max(horizons, default=0) else table

@@ -91,9 +91,9 @@ def test_versions_are_taken_only_from_a_member_and_for_this_replica():
             return ""
 
         assert not finish(admin, refusal())
-        assert not finish(admin, refusal(replica_id=0, to_replica_id=0)), "an older node"
+        assert "release 0.x" in finish(admin, refusal(replica_id=0, to_replica_id=0))
         assert "no member" in finish(admin, refusal(replica_id=ours + 1))
-        assert "no member" in finish(admin, refusal(region=REGIONS["c"], replica_id=0))
+        assert "no member" in finish(admin, refusal(region=REGIONS["c"]))
         assert "another replica" in finish(admin, refusal(to_replica_id=theirs - 1))
 
     in_two_regions(script)

@@ -1,6 +1,7 @@
 """The replication service of a router: what other regions ask of this one's tables."""
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 
 import msgspec
@@ -12,7 +13,7 @@ from datamodel.catalog.global_tables.membership import with_event, with_members
 from datamodel.catalog.global_tables.replica_updates import IN_USE
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.regions import TableReplica
-from datamodel.catalog.rows import REGIONS, SettingRow
+from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import TimeToLive
 from datamodel.items.items import encode_item
@@ -24,7 +25,7 @@ from proto.replication_pb2 import (
     ExchangeRequest,
     ItemVersion,
     ListVersionsRequest,
-    PassedRequest,
+    ShareTableRequest,
     UnsentRequest,
 )
 from proto.wire.feed_messages import CAUSE_REGION
@@ -36,6 +37,7 @@ from tests.unit.router.table_operations_harness import CREATE, away, elsewhere, 
 
 HERE, THERE, FAR = "us-east-1", "eu-west-1", "ap-south-1"
 ITEM = {"pk": {"S": "a"}, "v": {"N": "1"}}
+SENDER = {"region": THERE, "replica_id": 1, "to_replica_id": 1}
 
 
 class Context:
@@ -142,7 +144,7 @@ def test_versions_reach_their_partitions(monkeypatch):
             ItemVersion(key=key[KEYSPACE_SIZE:], body=body, timestamp=5, region=9),
             ItemVersion(key=key[KEYSPACE_SIZE:], timestamp=4, region=9, is_deleted=True),
         ]
-        message = ApplyRequest(table_name="orders", global_id="g", versions=versions)
+        message = ApplyRequest(table_name="orders", global_id="g", versions=versions, **SENDER)
         await service.Apply(message, Context())
         assert len(writes) == 2, "the partition had moved"
         (action,) = writes[1].actions
@@ -156,6 +158,19 @@ def test_versions_reach_their_partitions(monkeypatch):
     run(scenario)
 
 
+def test_a_region_of_release_0_x_is_told_what_to_do():
+    async def scenario(router):
+        service = await shared(router)
+        for call, request in (
+            (service.Apply, ApplyRequest(table_name="orders", global_id="g", region=THERE)),
+            (service.ShareTable, ShareTableRequest()),
+        ):
+            with pytest.raises(Aborted, match="stop all its processes and start the new release"):
+                await call(request, Context())
+
+    run(scenario)
+
+
 def test_what_is_for_another_region_is_refused():
     """Its address has come to lead here: what we took would count as delivered there."""
 
@@ -164,7 +179,6 @@ def test_what_is_for_another_region_is_refused():
         about = {"table_name": "orders", "global_id": "g", "to": THERE}
         calls = [
             (service.Apply, ApplyRequest(**about)),
-            (service.Passed, PassedRequest(**about)),
             (service.Digests, DigestsRequest(**about)),
             (service.ListVersions, ListVersionsRequest(**about)),
             (service.Unsent, UnsentRequest(**about)),
@@ -174,7 +188,7 @@ def test_what_is_for_another_region_is_refused():
         for call, request in calls:
             with pytest.raises(Aborted, match=f"not {THERE}"):
                 await call(request, Context())
-        await service.Apply(ApplyRequest(**about | {"to": "us-east-1"}), Context())
+        await service.Apply(ApplyRequest(**about | {"to": "us-east-1"}, **SENDER), Context())
 
     run(scenario)
 
@@ -205,7 +219,7 @@ def test_what_is_too_much_for_a_partition_comes_in_parts(monkeypatch):
             ItemVersion(key=key[KEYSPACE_SIZE:], timestamp=5, region=9, is_deleted=True)
             for key in keys
         ]
-        message = ApplyRequest(table_name="orders", global_id="g", versions=versions)
+        message = ApplyRequest(table_name="orders", global_id="g", versions=versions, **SENDER)
         with pytest.raises(Aborted, match="undecided"):
             await service.Apply(message, Context())
         assert sorted(taken) == sorted(keys)
@@ -330,5 +344,17 @@ def test_a_table_joins_others_of_the_older_version_once_and_stays_when_it_leaves
         assert "Replicas" not in (await router.ok("DescribeTable", TableName="orders"))["Table"]
         await exchange(router, with_event(theirs, HERE, Event.DETACHED))
         assert (await router.catalog.fetch_table("orders")).replication is None
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("can_repair", [True, False])
+def test_a_node_that_is_held_at_an_old_format_refuses_a_new_replica(monkeypatch, can_repair):
+    async def scenario(router):
+        node = NodeRow("id", "name", "az", "", can_repair=can_repair)
+        monkeypatch.setattr(type(router.catalog.view), "current_nodes", lambda _: [node])
+        with nullcontext() if can_repair else pytest.raises(Aborted, match="--data-format-max"):
+            await exchange(router, saying(Member(1, State.FILLING)))
+        assert ("orders" in router.catalog.view.tables) == can_repair
 
     run(scenario)

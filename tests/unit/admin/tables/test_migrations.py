@@ -1,23 +1,25 @@
-"""What the admin does for older members in the cases that real upgrades rarely meet."""
+"""The migration of global tables, in the cases that the stored samples do not have."""
 
 from dataclasses import replace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from admin.control.jobs import NotYet
-from admin.control.tables.older_regions import CLOCK_SLACK_US, DOWNGRADE_S, OlderRegions
+from admin.control.tables.migrations import MigrationReconciler
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.watching import WATCH, WATCHED, Watch, next_row
+from datamodel.catalog.global_tables.watching import WATCHED, Watched, next_row
 from datamodel.catalog.job_kinds import DISASSOCIATE, Step
 from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.migrations.adoption import adopted
+from datamodel.catalog.migrations.steps import may_exchange
 from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import REGIONS, SettingRow
-from runtime.cluster.item_versions import VersionReader
-from tests.unit.admin.harness import TABLE, global_table, run
+from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
+from runtime.cluster.catalog_view import CatalogView
+from tests.unit.admin.harness import TABLE, run
 
 HERE, THERE = "us-east-1", "eu-west-1"
+NODE = NodeRow("id", "name", "az", "", can_repair=True)
 
 
 def older_row(region, *others):
@@ -32,25 +34,34 @@ async def adapter(control, *rows, theirs=None):
     await control.until(lambda view: REGIONS in view.settings)
     peers = AsyncMock(caller=lambda _: {})
     peers.fetch_table.side_effect = NotYet() if theirs is None else lambda *_: theirs
-    client = Mock(now=lambda: control.seconds)
-    return OlderRegions(control.catalog, client, peers, AsyncMock(), client.now), peers
+    return MigrationReconciler(control.catalog, peers, lambda: control.seconds), peers
 
 
 def member(control, region):
     return members_of(control.table().replication)[region]
 
 
-@pytest.mark.parametrize("beat_us", [0, 5])
-def test_a_region_counts_as_older_again_once_only_older_routers_answer(beat_us):
+@pytest.mark.parametrize(
+    ("watched", "is_migrated"),
+    [
+        ([], False),
+        ([SettingRow(WATCHED + THERE, {"beat": 3, "horizon_us": 0})], False),
+        ([next_row(WATCHED + THERE, None, Watched(3))], True),
+    ],
+    ids=["no heartbeat", "one of 0.x", "one of this release"],
+)
+def test_a_replica_takes_part_once_this_release_has_stored_a_heartbeat(
+    monkeypatch, watched, is_migrated
+):
     async def scenario(control):
-        watch = next_row(WATCH + THERE, None, Watch("cluster", 1, beat_us=beat_us))
-        older, _ = await adapter(control, global_table({THERE: State.ACTIVE}), watch)
-        for seconds in (0, DOWNGRADE_S - 1, 1):
-            assert member(control, THERE).can_repair
-            control.seconds += seconds
+        ours, theirs = older_row(HERE, THERE), older_row(THERE, HERE)
+        older, _ = await adapter(control, ours, *watched, theirs=theirs)
+        for _ in range(3):
             await older.reconcile()
-        assert member(control, THERE).can_repair == bool(beat_us)
+        assert member(control, HERE).can_repair == is_migrated
+        assert not may_exchange(control.table().replication, THERE)
 
+    monkeypatch.setattr(CatalogView, "current_nodes", lambda _: [NODE])
     run(scenario)
 
 
@@ -74,15 +85,12 @@ def test_a_replica_that_nobody_lists_becomes_regional_and_tells_nothing():
         older, peers = await adapter(control, ours, theirs=theirs)
         await older.reconcile()
         assert control.table().replication is None
-        (job,) = filter(DISASSOCIATE.matches, control.catalog.view.jobs.values())
-        while job:
-            job = await older.adopting(None)(job)
         assert not peers.call.called
 
     run(scenario)
 
 
-def test_an_older_admins_disassociation_ends_with_one_notice():
+def test_an_older_admins_disassociation_ends_with_new_rules():
     async def scenario(control):
         args = {"replica": table_text(older_row(HERE, THERE)), "sent": 0}
         job = replace(
@@ -91,27 +99,20 @@ def test_an_older_admins_disassociation_ends_with_one_notice():
         older, peers = await adapter(control, TABLE, job, theirs=older_row(THERE, HERE))
         while job:
             job = await older.adopting(None)(job)
-        assert [each.args[2].leaving for each in peers.call.call_args_list] == [[HERE]]
+        assert not peers.call.called
         assert [each.kind for each in control.catalog.view.jobs.values()] == ["apply_rules"]
 
     run(scenario)
 
 
-@pytest.mark.parametrize(
-    ("status", "unsent_us", "has_all"),
-    [
-        ("DELETING", 0, True),
-        ("DELETING", None, False),
-        ("DELETING", CLOCK_SLACK_US + 1, False),
-        ("UPDATING", CLOCK_SLACK_US + 1, True),
-        ("UPDATING", CLOCK_SLACK_US, False),
-    ],
-)
-def test_a_handover_waits_for_all_earlier_writes(monkeypatch, status, unsent_us, has_all):
+@pytest.mark.parametrize(("listed", "stays"), [("ACTIVE", False), ("CREATING", True)])
+def test_a_missing_replica_is_created_only_if_a_client_has_asked_for_it(listed, stays):
     async def scenario(control):
-        table = replace(adopted(older_row(HERE, THERE)), status=status)
-        older, _ = await adapter(control, table)
-        assert (await older.prove(table, THERE)).sources[0].is_current == has_all
+        known = Replication("g", HERE, (TableReplica(THERE, listed),))
+        ours = adopted(replace(TABLE, status="UPDATING", replication=known))
+        assert may_exchange(ours.replication, THERE) == stays
+        older, _ = await adapter(control, ours, theirs=TABLE)
+        await older.reconcile()
+        assert (control.table().replication is not None) == stays
 
-    monkeypatch.setattr(VersionReader, "oldest_unsent", AsyncMock(return_value=unsent_us))
     run(scenario)

@@ -5,18 +5,16 @@ from itertools import product
 
 import pytest
 
-from datamodel.catalog.global_tables.members import Event, Member, State, members_of, with_member
-from datamodel.catalog.global_tables.membership import with_event, with_new_replica
+from datamodel.catalog.global_tables.members import Member, State, members_of, with_member
 from datamodel.catalog.global_tables.watching import OLDER, WATCH, Watch, Watched, next_row
 from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.migrations import restores
 from datamodel.catalog.migrations.adoption import (
     adopted,
     is_shut_out,
-    observed,
     with_progress_of,
 )
-from datamodel.catalog.migrations.departures import copy_number, departure_ms
+from datamodel.catalog.migrations.departures import departure_ms
 from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
 from datamodel.catalog.rows import NodeRow, SettingRow
 from tests.unit.admin.harness import TABLE, global_table
@@ -124,32 +122,6 @@ def test_what_a_job_has_given_up_or_done_is_not_awaited_again(status, args, ende
     table = with_progress_of(adopted(row(status=status)), job, 70)
     assert [each for each in (HERE, THERE) if entry(table, each).has_ended] == ended
     assert bool(departure_ms(table.replication, THERE)) == (THERE in ended)
-
-
-def test_copies_begin_again_for_another_replica_and_after_a_fill_but_not_for_an_adoption():
-    whole, filling = adopted(row(settings=(LET_GO,))), adopted(row(awaits_copy=True))
-    assert copy_number(whole.replication) == LET_GO.changed_ms
-    assert copy_number(with_new_replica(whole, THERE, 0).replication) != LET_GO.changed_ms
-    assert copy_number(with_event(filling, HERE, Event.FILLED).replication) != copy_number(
-        filling.replication
-    )
-
-
-@pytest.mark.parametrize(
-    ("before", "found", "is_copied", "after"),
-    [
-        (State.ACTIVE, None, False, State.GONE),
-        (State.ACTIVE, row(status="DELETING"), False, State.LEAVING),
-        (State.LEAVING, row(), False, State.GONE),
-        (State.ACTIVE, row(awaits_copy=True), True, State.FILLING),
-        (State.FILLING, row(), False, State.FILLING),
-        (State.FILLING, row(), True, State.ACTIVE),
-    ],
-)
-def test_an_older_members_state_is_read_from_its_row(before, found, is_copied, after):
-    seen = observed(older(before), found, is_copied=is_copied)
-    assert seen.state is after
-    assert seen.rank >= older(before).rank
 
 
 def test_an_adopted_replica_joins_only_those_that_list_it():
