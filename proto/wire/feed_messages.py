@@ -219,7 +219,8 @@ class ReadFeed(msgspec.Struct, array_like=True, tag=14, gc=False, frozen=True):
     """Read item changes after `position`; waits up to `wait_ms` for one if there is none.
 
     With `label` and `first` only what is in that shard of that stream: the answer says when the shard has ended,
-    and is `Refused` as a ResourceNotFoundException if the partition has no such shard.
+    and is `Refused` as a ResourceNotFoundException if the partition has no such shard. A shard's records that are
+    past the retention count as trimmed, unless the reader `is_holder`.
     """
 
     id: int
@@ -229,13 +230,32 @@ class ReadFeed(msgspec.Struct, array_like=True, tag=14, gc=False, frozen=True):
     wait_ms: int
     label: str = ""
     first: int = 0
+    is_holder: bool = False
+
+
+class Hold(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """A streaming destination's wish that a partition keeps records beyond the retention of streams.
+
+    Attributes:
+        holder: The destination's id.
+        after: It needs the records after this position; None: none any more.
+    """
+
+    holder: str
+    after: int | None
 
 
 class DescribeFeed(msgspec.Struct, array_like=True, tag=16, gc=False, frozen=True):
-    """Ask the leader of a partition where its feed begins and ends, and for its streams' shards."""
+    """Ask the leader of a partition where its feed begins and ends, and for its streams' shards.
+
+    A trigger asks `with_past`, to count what it has missed. With a `hold`, the answer includes the records and
+    shards that are kept only for holders. Releases up to 1.0.0rc1 ignore both.
+    """
 
     id: int
     group: int
+    with_past: bool = False
+    hold: Hold | None = None
 
 
 class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
@@ -256,7 +276,7 @@ class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
 class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=True):
     """Answer to `DescribeFeed`: records from `oldest` to `position` are there; shards as they were made. `children`
     have parts that were split off, with shards of their own. Changes up to `split_position` are in the parent's
-    feed; an older release does not say that.
+    feed; an older release does not say that. `hidden` and `ends` are those of `FeedState`, if they were asked for.
     """
 
     id: int
@@ -265,6 +285,8 @@ class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=
     shards: list[StreamShard]
     children: list[Child] = []
     split_position: int | None = None
+    hidden: list[tuple[int, int]] = []
+    ends: list[tuple[str, int]] = []
 
 
 class FeedAt(msgspec.Struct, array_like=True, tag=37, gc=False, frozen=True):

@@ -39,6 +39,7 @@ from storagenode.workers.regions.sender import RegionChannels, RegionSender
 from storagenode.workers.regions.source import RepairSource
 from storagenode.workers.regions.steps import Shared
 from storagenode.workers.regions.version_pages import VersionPages
+from storagenode.workers.streams.destinations import DestinationBacklogs
 from storagenode.workers.streams.retention import StreamRetention
 from storagenode.workers.streams.trimming import FeedTrimmer
 
@@ -252,11 +253,13 @@ class Streams(Feature):
             options.stream_retention_s,
             options.stream_shard_age_s,
             self._retention.holds_until_ms,
+            self._retention.needs_from,
         )
+        self._destinations = DestinationBacklogs(core.engine, core.reserve.room_bytes)
 
     def consumers(self) -> Iterable[Consumer[Replica]]:
-        """Return the consumer that holds records back for readers of streams."""
-        return (self._retention,)
+        """Return the consumers that hold records back for readers of streams, and for destinations."""
+        return self._retention, self._destinations
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
         """Return the task that trims feeds and closes shards."""

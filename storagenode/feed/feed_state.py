@@ -7,6 +7,7 @@ The leader decides with the functions here; `changed` is what every replica does
 """
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 import msgspec
 
@@ -22,6 +23,11 @@ from proto.wire.feed_messages import (
 )
 from proto.wire.region_messages import COPY_DONE, RepairRule, Repairs, SentTo
 from storagenode.feed.repair_state import under_rule
+
+HIDDEN_RUNS_MAX: Final = 256
+"""How many runs of records that streams do not show are remembered. A trigger takes older ones for changes."""
+ENDS_MAX: Final = 16
+"""Of how many streams without shards the final position is remembered. Triggers copy it within seconds."""
 
 
 class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -45,6 +51,12 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
             then had every write up to that time. None: not known, because an older release has kept no account.
         recoveries: How often `quorate recover` has set this feed back, or an ancestor's before the split.
         repairs: How far the partition has what other regions have.
+        holders: The streaming destinations for which records are kept (`holds`).
+        expired: (position, Unix milliseconds): the records up to that position, and their shards that were closed
+            by that time, are past the retention of streams, and kept only for holders.
+        hidden: (first, last) of the newest runs of records that streams do not show, trimmed or not.
+        ends: (label, final position) of the newest streams whose shards were all dropped, or are all the
+            parent's.
     """
 
     rules: TableRules | None = None
@@ -60,6 +72,10 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     forgotten_us: int | None = None
     recoveries: int = 0
     repairs: Repairs = Repairs()
+    holders: list[str] = []
+    expired: tuple[int, int] = (0, 0)
+    hidden: list[tuple[int, int]] = []
+    ends: list[tuple[str, int]] = []
 
     @property
     def repair_rule(self) -> RepairRule | None:
@@ -85,6 +101,14 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         """The shards that take records now: one for each stream. Only a strong table has several streams."""
         return [shard for shard in self.shards if shard.last is None]
 
+    @property
+    def unexpired_shards(self) -> list[StreamShard]:
+        """The shards that readers of streams are shown."""
+        upto, closed_ms = self.expired
+        return [
+            s for s in self.shards if s.last is None or s.last > upto or s.closed_ms > closed_ms
+        ]
+
     def shard(self, label: str, first: int) -> StreamShard | None:
         """The shard of a stream that begins at a position."""
         return next((s for s in self.shards if s.label == label and s.first == first), None)
@@ -99,6 +123,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     Attributes:
         rules, shards, bases, trimmed, expiry_generation, expiry_prepared, sent, repairs: See `FeedState`.
+        holders, expired: See `FeedState`.
         sources: What an index's partition remembers of these sources from now on.
         forgotten: Keyspace keys of items whose deletions need not be remembered any more.
         archived: See `FeedState`; a value without a folder stands for no archive.
@@ -117,6 +142,8 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
     archived: Archived | None = None
     forgotten_us: int = 0
     repairs: Repairs | None = None
+    holders: list[str] | None = None
+    expired: tuple[int, int] | None = None
 
 
 def changed(state: FeedState, change: FeedChange) -> FeedState:
@@ -139,7 +166,26 @@ def changed(state: FeedState, change: FeedChange) -> FeedState:
         forgotten_us,
         state.recoveries,
         state.repairs if change.repairs is None else change.repairs,
+        state.holders if change.holders is None else change.holders,
+        state.expired if change.expired is None else change.expired,
+        state.hidden,
+        state.ends if change.shards is None else _ends_after(state, change.shards),
     )
+
+
+def _ends_after(state: FeedState, shards: list[StreamShard]) -> list[tuple[str, int]]:
+    """Return the final positions to remember when only these shards are left."""
+    left = {shard.label for shard in shards}
+    gone = {s.label: s.last for s in state.shards if s.label not in left and s.last is not None}
+    return list((dict(state.ends) | gone).items())[-ENDS_MAX:]
+
+
+def with_hidden(state: FeedState, first: int, last: int) -> FeedState:
+    """Return the state after new records from `first` to `last` that streams do not show."""
+    runs = state.hidden
+    if runs and runs[-1][1] == first - 1:
+        runs, first = runs[:-1], runs[-1][0]
+    return msgspec.structs.replace(state, hidden=[*runs, (first, last)][-HIDDEN_RUNS_MAX:])
 
 
 def still_inherited(numbers: list[int], rules: TableRules | None) -> list[int]:
@@ -159,7 +205,7 @@ def compared(state: FeedState) -> object:
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
     those. For the same reason, it has no `parent_opened_ms`, `forgotten_us`, `recoveries`, beginning of an
-    archive, or anything of repairs.
+    archive, or anything of repairs or of triggers.
     """
     shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
     sent = [msgspec.structs.astuple(each)[:5] for each in state.sent]
@@ -260,6 +306,8 @@ def divided(
         shards=shards,
         split_position=position,
         inherited=indexes,
+        hidden=[],
+        ends=[(label, position) for label, _ in _ends_after(state, shards)],
         sent=sent,
     )
     return lower, upper
@@ -309,6 +357,8 @@ def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
         first.archived if second.archived is None else second.archived,
         max(first.forgotten_us, second.forgotten_us),
         first.repairs if second.repairs is None else second.repairs,
+        first.holders if second.holders is None else second.holders,
+        first.expired if second.expired is None else second.expired,
     )
 
 

@@ -20,6 +20,7 @@ from raft.group import Environment, Timer
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.waits import DiskBusy
 from storagenode.engines.engine import Cursor, View, WouldBlock, feed_key
+from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import decode_feed_record
 
 RECORDS_KEPT = 10_000
@@ -97,6 +98,8 @@ class _FeedScan:
 
 class Feed(Protocol):
     """The bounds and shards of the feed that is read; implemented by the replica."""
+
+    feed: FeedState
 
     @property
     def flushed_feed_position(self) -> int:
@@ -182,6 +185,8 @@ class FeedReaders:
                 link.send(Refused(request.id, "ResourceNotFoundException", NO_SHARD))
                 return True
             position, oldest = feed.flushed_feed_position, feed.oldest_feed_position
+            if shard is not None and not request.is_holder:
+                oldest = max(oldest, feed.feed.expired[0] + 1)
             is_at_end = request.position >= max(position, oldest - 1)
             is_open = shard is None or shard.last is None
             if may_wait and request.wait_ms > 0 and is_at_end and is_open:

@@ -39,7 +39,7 @@ from storagenode.engines.engine import (
     feed_key,
     group_key,
 )
-from storagenode.feed.feed_state import changed, rolled_over
+from storagenode.feed.feed_state import changed, rolled_over, with_hidden
 from storagenode.feed.records import encode_feed_record
 from storagenode.groups.generations import generation_of, term_in
 from storagenode.replicas.log_entries import AppliedState, ReplicaState, encode_applied
@@ -100,6 +100,7 @@ def with_new_history(
     for at in range(position + 1, position + FILLER_RECORDS + 1):
         filler = FeedRecord(at, state.start, None, None, state.timestamp, CAUSE_REGION, [], True)
         records.append((feed_key(group, at), encode_feed_record(filler)))
+    feed = with_hidden(feed, position + 1, position + FILLER_RECORDS)
     position += FILLER_RECORDS
     change = rolled_over(feed, group, position, now_ms, -now_ms)
     assert change is not None, "the open shard has records, and no age is too low"

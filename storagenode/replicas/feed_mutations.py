@@ -1,19 +1,27 @@
 """The engine mutations that record a log entry's changes: feed records and expiry entries (pure)."""
 
 from storagenode.engines.engine import Mutation, expiry_key, feed_key
+from storagenode.feed.feed_state import FeedState, with_hidden
 from storagenode.feed.records import encode_feed_record
 from storagenode.replicas.log_entries import Entry, WriteOutcome, feed_records
 
 
-def recorded_changes(group: int, entry: Entry, count: int, kept: int) -> list[Mutation]:
-    """Return the mutations for the entry's `count` feed records. With `kept`, only that many newest ones stay."""
+def recorded_changes(
+    group: int, feed: FeedState, entry: Entry, count: int, kept: int
+) -> tuple[FeedState, list[Mutation]]:
+    """Return the feed's state after the entry's `count` feed records, and their mutations.
+
+    With `kept`, only that many newest records stay.
+    """
     mutations: list[Mutation] = []
     for record in feed_records(entry, entry.feed_position - count):
         position = record.position
         mutations.append((feed_key(group, position), encode_feed_record(record)))
         if kept and position > kept:
             mutations.append((feed_key(group, position - kept), None))
-    return mutations
+        if record.is_same and feed.shards:
+            feed = with_hidden(feed, position, position)
+    return feed, mutations
 
 
 def trimmed(group: int, before: int, after: int) -> list[Mutation]:

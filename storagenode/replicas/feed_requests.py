@@ -4,15 +4,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from proto.wire.feed_messages import DescribeFeed, FeedDescription, ReadFeed
+from proto.wire.feed_messages import DescribeFeed, FeedDescription, Hold, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import Refused
 from raft.group import GroupId
 from storagenode.engines.cold_reads.readers import Reader
-from storagenode.feed.feed_state import FeedState
+from storagenode.feed.holds import Holds, with_hold
 from storagenode.feed.readers import Feed, FeedReaders
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.failures import Failing
+from storagenode.replicas.leading.feed import FeedMaker
 from storagenode.replicas.log_entries import PastSplit
 from storagenode.replicas.status import ReplicaStatus
 
@@ -21,12 +22,14 @@ class FeedKeeper(Feed, Failing, Protocol):
     """The applied state of a feed; implemented by the replica."""
 
     group_id: GroupId
-    feed: FeedState
     past_splits: list[PastSplit]
 
     @property
     def keeps_feed(self) -> bool:
         """Whether changes are recorded."""
+
+    def change_feed(self, make: FeedMaker) -> None:
+        """As leader, log the feed change that `make` computes."""
 
 
 class FeedRequests:
@@ -40,6 +43,7 @@ class FeedRequests:
         owner: FeedKeeper,
     ) -> None:
         """Create; `confirm` is `Reads.confirm`."""
+        self.holds = Holds(context.environment.now)
         self._confirm = confirm
         self._status = status
         self._round = context.round
@@ -84,17 +88,31 @@ class FeedRequests:
 
     def _describe(self, link: Link, request: DescribeFeed) -> None:
         self._round.flush()
-        owner = self._owner
+        owner, feed = self._owner, self._owner.feed
+        oldest, shards = owner.oldest_feed_position, feed.shards
+        if request.hold is None:
+            oldest, shards = max(oldest, feed.expired[0] + 1), feed.unexpired_shards
+        else:
+            self._hold(request.hold)
+        # The final position of a stream whose shards are only hidden must be known too.
+        ends = dict(feed.ends) | {s.label: s.last for s in feed.shards if s.last is not None}
         link.send(
             FeedDescription(
                 request.id,
                 owner.flushed_feed_position,
-                owner.oldest_feed_position,
-                owner.feed.shards,
+                oldest,
+                shards,
                 [past_split.child for past_split in owner.past_splits],
-                owner.feed.split_position,
+                feed.split_position,
+                feed.hidden if request.with_past else [],
+                list(ends.items()) if request.with_past else [],
             )
         )
+
+    def _hold(self, hold: Hold) -> None:
+        self.holds.note(hold)
+        if with_hold(self._owner.feed, hold) is not None:
+            self._owner.change_feed(lambda state, _position, _now_ms: with_hold(state, hold))
 
     def wake(self) -> None:
         """Wake the waiting readers: new records are in the engine, or shards were closed."""

@@ -152,6 +152,7 @@ class Replica:
         self._reads = Reads(self.status, context, self)
         self.confirm_leadership = self._reads.confirm
         self._feed_requests = FeedRequests(self.status, context, self._reads.confirm, self)
+        self.holds = self._feed_requests.holds
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
         self._load(state, configuration, index, term)
@@ -319,7 +320,8 @@ class Replica:
         self.timestamp = timestamp
         if recorded:
             kept = RECORDS_KEPT if self.records_all else 0
-            self._round.mutations += recorded_changes(self.group_id, entry, recorded, kept)
+            self.feed, records = recorded_changes(self.group_id, self.feed, entry, recorded, kept)
+            self._round.mutations += records
         if entry.wants_checkpoint:
             self._on_checkpoint(self)
         if entry.split is not None:
@@ -410,6 +412,7 @@ class Replica:
         self._call_waiting()
         if leadership is not None:
             leadership.end()
+            self.holds.clear()
         for link, request, _ in early.waiting if early is not None else ():
             link.send(self.status.refusal(request.id))
         self._reads.refuse_waiting()

@@ -78,7 +78,7 @@ class TimeTravel:
         if not replica.status.is_leading or replica.feed.rules is None:
             return True
         try:
-            is_rolling, upto = self.trimmer.keep(replica)
+            is_changing, upto = self.trimmer.keep(replica)
         except LockedRecord:
             return True
-        return not is_rolling and replica.feed.trimmed >= min(upto, position)
+        return not is_changing and replica.feed.trimmed >= min(upto, position)

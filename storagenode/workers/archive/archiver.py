@@ -28,9 +28,10 @@ from proto.wire.link import Link
 from raft.group import GroupId
 from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_at_home
 from runtime.objects.store import StoreError
-from storagenode.engines.engine import APPLIED, FEED, Engine, feed_key
+from storagenode.engines.engine import Engine, feed_key
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.feed_state import FeedChange, FeedState
+from storagenode.feed.holds import crowds_disk
 from storagenode.feed.records import decode_decided_record, read_feed_as
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
@@ -46,8 +47,6 @@ CATCH_UP_FACTOR: Final = 2
 """Further records read for each that the partition has written in that turn, so no load outruns the archive."""
 BACKLOG_BYTES_MAX: Final = 4 << 30
 """Maximum bytes on disk of the changes that a partition keeps while the store is unavailable."""
-BACKLOG_BYTES_TIGHT: Final = 32 << 20
-"""The maximum once the node's feeds take more than the room that is left. A full disk would stop all tables."""
 ANSWER_S: Final = 0.7
 """How long an answer waits for its round: less than a client waits for an attempt."""
 OWN_ROUNDS: Final = 1.5
@@ -263,8 +262,7 @@ class _Archive:
         backlog = size_of(feed_key(group, after + 1), feed_key(group, upto + 1))
         if backlog > BACKLOG_BYTES_MAX:
             return True
-        room = self._dependencies.room_bytes()
-        return backlog > BACKLOG_BYTES_TIGHT and room is not None and size_of(FEED, APPLIED) > room
+        return crowds_disk(self._dependencies.engine, backlog, self._dependencies.room_bytes())
 
     async def _note(self) -> bool:
         """Let a log entry note how far the store is; returns whether it is applied, and all is still wanted."""

@@ -7,13 +7,16 @@ every round only while another consumer than its stream is behind.
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from math import inf
 from typing import Final
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
+from proto.wire.feed_messages import Hold
 from storagenode.attention.agenda import Agenda
-from storagenode.feed.feed_state import rolled_over, trimmed_to
+from storagenode.feed.feed_state import FeedChange, FeedState, changed, rolled_over, trimmed_to
+from storagenode.feed.holds import with_hold
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
 from storagenode.workers.streams.retention import RETENTION_S as RETENTION_S
@@ -29,6 +32,10 @@ RECORDS_PER_S: Final = 50_000
 """Maximum records per second that the partitions led by one node trim."""
 
 
+def _released(holder: str, state: FeedState, _position: int, _now_ms: int) -> FeedChange | None:
+    return with_hold(state, Hold(holder, None))
+
+
 class FeedTrimmer:
     """Trims feeds and rolls shards over, in periodic rounds."""
 
@@ -40,6 +47,7 @@ class FeedTrimmer:
         retention_s: float = RETENTION_S,
         shard_age_s: float = SHARD_AGE_S,
         held_until_ms: Callable[[Replica], int] = lambda replica: 0,
+        retained_from: Callable[[Replica], int | None] = lambda replica: None,
     ) -> None:
         """Create; `run` begins.
 
@@ -50,10 +58,12 @@ class FeedTrimmer:
             retention_s: How long closed shards without records are remembered.
             shard_age_s: After how long a shard is rolled over.
             held_until_ms: Unix milliseconds before which no record of a partition can go; 0: not known.
+            retained_from: The position of the oldest record within the retention; None without a stream.
         """
         self._node = node
         self._agenda = Agenda(node)
         self._held_until_ms = held_until_ms
+        self._retained_from = retained_from
         self._wall_micros = wall_micros
         self._deletion_micros = deletion_micros
         self._retention_ms = int(retention_s * 1000)
@@ -96,7 +106,7 @@ class FeedTrimmer:
         return min(times, default=inf)
 
     def keep(self, replica: Replica) -> tuple[bool, int]:
-        """Ask for the changes that are due; returns whether the shard rolls over, and up to where records go."""
+        """Ask for what is due; returns whether shards roll over or expire, and up to where records go."""
         feed, now_ms = replica.feed, self._wall_micros() // 1000
         is_rolling = any(
             now_ms - shard.opened_ms >= self._shard_age_ms
@@ -110,18 +120,40 @@ class FeedTrimmer:
                     state, replica.group_id, position, now, age_ms
                 )
             )
+        for holder in replica.holds.silent(feed.holders):
+            replica.change_feed(partial(_released, holder))
         upto, judged_ms = self._may_go(replica), self._deletion_micros() // 1000
         has_old_shards = any(
-            s.last is not None and judged_ms - s.closed_ms >= self._retention_ms
+            s.last is not None
+            and s.last <= max(upto, feed.trimmed)
+            and judged_ms - s.closed_ms >= self._retention_ms
             for s in feed.shards
         )
         if upto > feed.trimmed or has_old_shards:
-            retention_ms = self._retention_ms
-            # The entry's stamp may lie far ahead, so shards are not judged by it.
-            replica.change_feed(
-                lambda state, _position, _stamp: trimmed_to(state, upto, judged_ms, retention_ms)
-            )
-        return is_rolling, upto
+
+            def trim(state: FeedState, _position: int, _stamp: int) -> FeedChange | None:
+                if state.holders != feed.holders:
+                    return None  # a new holder was not asked
+                # The entry's stamp may lie far ahead, so shards are not judged by it.
+                return trimmed_to(state, upto, judged_ms, self._retention_ms)
+
+            replica.change_feed(trim)
+        is_expiring = self._expire(replica, upto, judged_ms)
+        return is_rolling or is_expiring, upto
+
+    def _expire(self, replica: Replica, upto: int, judged_ms: int) -> bool:
+        """Hide from the readers of streams what stays only for holders; returns whether there is more of that."""
+        feed = replica.feed
+        if not feed.holders or (retained := self._retained_from(replica)) is None:
+            return False
+        change = FeedChange(expired=(retained - 1, judged_ms - self._retention_ms))
+        has_more = retained - 1 > upto and (
+            retained - 1 > feed.expired[0]
+            or len(changed(feed, change).unexpired_shards) < len(feed.unexpired_shards)
+        )
+        if has_more:
+            replica.change_feed(lambda *_: change)
+        return has_more
 
     def _may_go(self, replica: Replica) -> int:
         """Return the position up to which no consumer needs records any more."""

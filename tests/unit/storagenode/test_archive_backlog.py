@@ -6,7 +6,8 @@ import pytest
 
 from proto.wire.archive_messages import Archived
 from storagenode.engines.engine import FEED
-from storagenode.workers.archive.archiver import BACKLOG_BYTES_MAX, BACKLOG_BYTES_TIGHT, _Archive
+from storagenode.feed.holds import BACKLOG_BYTES_TIGHT
+from storagenode.workers.archive.archiver import BACKLOG_BYTES_MAX, _Archive
 
 FEEDS = 10 << 30
 
