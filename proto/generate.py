@@ -190,6 +190,7 @@ message WatchRequest {
   string start = 3;                            // LATEST (the default) | TRIM_HORIZON: counts only without a token
   string resume_token = 4;                     // of the last message that was dealt with
   uint32 heartbeat_ms = 5;                     // asks for heartbeats at this interval; 0 for none
+  string table_name = 6;                       // a name or ARN; if given, the stream must be of such a table
 }
 
 message WatchResponse {

@@ -155,10 +155,11 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
     ) -> _Watch:
         """Watch the changes of these partition keys, or of all. `table` may also be the ARN of a stream.
 
-        The watch goes on from `resume_token`, or else begins at `start`, which may be `TRIM_HORIZON`.
+        The watch goes on from `resume_token`, in that token's stream, even if the table has a newer one. Without a
+        token it begins at `start` of the latest stream, which may be `TRIM_HORIZON`. It ends with its stream.
         """
-        request = watch_request(partition_keys, start, resume_token)
-        return self._watch_type(self._owner, self._run, table, request, self._timeout_s)
+        request = watch_request(table, partition_keys, start, resume_token)
+        return self._watch_type(self._owner, self._run, request, self._timeout_s)
 
     @abstractmethod
     def _run(self, job: Steps) -> _Done:

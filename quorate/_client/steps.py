@@ -167,9 +167,7 @@ def batch_items(
 
 
 def find_stream(table: str, timeout_s: float) -> Steps:
-    """Return the ARN of a table's latest stream, or `table` itself if that is a stream's."""
-    if "/stream/" in table:
-        return table
+    """Return the ARN of a table's latest stream."""
     found = yield from request("DescribeTable", {"TableName": table}, timeout_s)
     if not (arn := found["Table"].get("LatestStreamArn")):
         raise errors.ValidationException("ValidationException", f"Table {table} has no stream")

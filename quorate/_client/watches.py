@@ -24,15 +24,16 @@ class Changes(NamedTuple):
 
 
 def watch_request(
-    partition_keys: Iterable[Any] | None, start: str, resume_token: str
+    table: str, partition_keys: Iterable[Any] | None, start: str, resume_token: str
 ) -> WatchRequest:
-    """Return the request of a watch, as yet without its stream. Raises `TypeError` or `ValueError`."""
+    """Return the request of a watch of a table, or of a stream's ARN. Raises `TypeError` or `ValueError`."""
     if isinstance(partition_keys, str | bytes):
         raise TypeError("partition_keys is a list of values")
     keys = [typed(each) for each in partition_keys or ()]
     if partition_keys is not None and not keys:
         raise ValueError("partition_keys is empty; None watches all keys")
     members = {"partition_keys": keys, "start": start, "resume_token": resume_token}
+    members["stream_arn" if "/stream/" in table else "table_name"] = table
     return Parse(to_json(members), WatchRequest())
 
 
@@ -47,12 +48,11 @@ class BaseWatch:
         self,
         owner: Owner,
         run: Callable[[Steps], Any],
-        table: str,
         request: WatchRequest,
         timeout_s: float,
     ) -> None:
         self._owner, self._run, self._timeout_s = owner, run, timeout_s
-        self._table, self._request = table, request
+        self._request = request
         self.resume_token = request.resume_token
         self._closings: int | None = None  # the owner's, at the first read
         self._has_begun = self._is_closed = False
@@ -71,8 +71,13 @@ class BaseWatch:
             self._closings = self._owner.closings
         return self._is_closed or self._closings != self._owner.closings
 
+    @property
+    def _lacks_stream(self) -> bool:
+        """A token names its own stream. The table may have a newer one by now, or be gone."""
+        return not (self._request.stream_arn or self.resume_token)
+
     def _find_stream(self) -> Steps:
-        self._request.stream_arn = yield from find_stream(self._table, self._timeout_s)
+        self._request.stream_arn = yield from find_stream(self._request.table_name, self._timeout_s)
 
     def _ask(self, transport: Transport) -> Future[News]:
         """Return the future of the next news, which stays the same until they are taken."""
@@ -114,7 +119,7 @@ class Watch(BaseWatch):
 
     def __next__(self) -> Changes:
         while not self._is_over():
-            if not self._request.stream_arn:
+            if self._lacks_stream:
                 self._run(self._find_stream())
             elif changes := self._take(self._owner.use(self._ask).result()):
                 return changes
@@ -139,7 +144,7 @@ class AsyncWatch(BaseWatch):
 
     async def __anext__(self) -> Changes:
         while not self._is_over():
-            if not self._request.stream_arn:
+            if self._lacks_stream:
                 await self._run(self._find_stream())
             elif changes := self._take(await self._news()):
                 return changes

@@ -32,12 +32,21 @@ class Progress:
         has_moved: Whether that has changed since the last `take_token`.
     """
 
-    def __init__(self, arn: str, token: str) -> None:
-        """Begin at a token, which may be empty. With one, `arn` may be. Raises `ValidationError`."""
+    def __init__(self, arn: str, token: str, table: str = "") -> None:
+        """Begin at a token, which may be empty. With one, `arn` may be. Raises `ValidationError`.
+
+        `table`, a name or an ARN, is only compared with the stream's ARN. It is not looked up, because it may
+        have a newer stream by now, or name a newer table.
+        """
         self.arn, self.positions = _read(token) if token else (arn, {})
         self.has_moved = False
         if arn not in ("", self.arn):
             raise ValidationError("The resume token is of another stream")
+        table_arn = self.arn.rpartition("/stream/")[0]
+        if table not in ("", table_arn, table_arn.partition(":table/")[2]):
+            raise ValidationError(
+                f"The {'resume token' if token else 'stream'} is of another table"
+            )
 
     def take(self, batch: ShardRecords) -> None:
         """Move behind a batch."""

@@ -58,7 +58,7 @@ async def follow_stream(
 async def watch(executor: Executor, follow: Follow, data: bytes, context: GrpcContext) -> None:
     """Send the records of some partition keys, each batch with one token for the positions of all shards."""
     request = await _parse(executor, dynamodb_pb2.WatchRequest, data, context)
-    progress = Progress(request.stream_arn, request.resume_token)
+    progress = Progress(request.stream_arn, request.resume_token, request.table_name)
     start = TRIM_HORIZON if request.resume_token else request.start or "LATEST"
     keys = [to_members(each) for each in request.partition_keys]
     asked_ms = request.heartbeat_ms

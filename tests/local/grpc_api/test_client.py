@@ -160,6 +160,39 @@ def test_a_watch_gives_its_keys_from_its_beginning_and_goes_on_from_any_token(cl
         )
 
 
+@pytest.mark.parametrize("is_table_replaced", [False, True])
+def test_a_token_finishes_its_own_stream_when_the_name_has_moved_on(
+    enforcing, connect, client, table, is_table_replaced
+):
+    def rest(name):
+        with connect(enforcing.grpc, ROOT_KEY) as other:
+            found = [r for each in other.watch(name, resume_token=token) for r in each.records]
+        return sorted(each["dynamodb"]["Keys"]["pk"] for each in found)
+
+    old = client.describe_table(TableName=table)["Table"]
+    with client.watch(table) as watch:
+        token = watch.resume_token
+    for pk in range(20):
+        client.put_item(TableName=table, Item={"pk": pk, "sk": 0})
+    members = {"TableName": table, "StreamSpecification": old["StreamSpecification"]}
+    if is_table_replaced:
+        client.delete_table(TableName=table)
+        client.wait_until_gone(table)
+        assert rest(table) == list(range(20))
+        members |= {name: old[name] for name in ("KeySchema", "AttributeDefinitions")}
+        client.create_table(**members, BillingMode="PAY_PER_REQUEST")
+    else:
+        client.update_table(TableName=table, StreamSpecification={"StreamEnabled": False})
+        client.wait_until_active(table)
+        client.update_table(**members)
+    client.wait_until_active(table)
+    client.put_item(TableName=table, Item={"pk": 20, "sk": 0})
+    assert rest(table) == rest(old["TableArn"]) == list(range(20))
+    with client.watch(table, start="TRIM_HORIZON") as watch:
+        pass
+    assert records(client.watch(table, resume_token=watch.resume_token), 1) == [{"pk": 20, "sk": 0}]
+
+
 def test_a_wrong_watch_is_refused(client, table):
     with client.watch(table, range(WATCHED_KEYS_MAX)) as watch:
         token = watch.resume_token
@@ -168,6 +201,7 @@ def test_a_wrong_watch_is_refused(client, table):
         (table, {"partition_keys": range(WATCHED_KEYS_MAX + 1)}, "at most"),
         (table, {"resume_token": token[:-8]}, "damaged"),
         ("arn/stream/other", {"resume_token": token}, "another stream"),
+        (f"{table}-other", {"resume_token": token}, "another table"),
     ):
         with pytest.raises(errors.ValidationException, match=text):
             next(client.watch(name, **options))

@@ -24,6 +24,16 @@ def test_a_damaged_or_newer_token_is_refused(token):
         Progress("", token)
 
 
+@pytest.mark.parametrize("name", ["orders", "stream"])
+def test_a_table_only_checks_the_token(name):
+    table = f"arn:aws:dynamodb:us-east-1:000000000000:table/{name}"
+    token = Progress(arn := f"{table}/stream/2027", "").take_token()
+    assert [Progress("", token, each).arn for each in ("", name, table)] == [arn] * 3
+    for other in (name[:-1], f"{name}2", f"{table}2", table.replace("east", "west")):
+        with pytest.raises(ValidationError, match="token is of another table"):
+            Progress("", token, other)
+
+
 def test_a_token_inflates_only_to_its_limit():
     arn = "a" * (CONTENT_BYTES_MAX - len('["",{}]'))
     assert Progress("", Progress(arn, "").take_token()).arn == arn
