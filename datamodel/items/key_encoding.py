@@ -291,6 +291,17 @@ def middle_bound(start: bytes, end: bytes) -> bytes:
     return start[:KEYSPACE_SIZE] + middle.to_bytes(HASH_SIZE, "big") if middle > first else b""
 
 
+def unused_key(start: bytes, end: bytes) -> bytes | None:
+    """Return a key in a range that `part_of` takes, and under which nothing is ever stored.
+
+    It lies behind the first item collection. In a range within one collection, its sort key is too long. None if
+    the range has only keys that differ by zero bytes at their end.
+    """
+    behind = part_start(start.ljust(_HASHED_SIZE, b"\0") + _TERMINATOR, SIZE_PART + 1)
+    too_long = start + bytes(SORT_KEY_SIZE_BYTES_MAX + 1)
+    return next((key for key in (behind, too_long) if start <= key < end), None)
+
+
 def hash_share(start: bytes, end: bytes) -> float:
     """How much of its keyspace's hashes is between two keys: 1 for all of it."""
     first, last = _hashes(start, end)

@@ -190,7 +190,8 @@ class FeedRecord(msgspec.Struct, array_like=True, gc=False, frozen=True):
         timestamp: The write's time: hybrid logical clock, microseconds.
         cause: Who changed it.
         indexes: Numbers of the global indexes that change.
-        is_same: The item is as it was before, only newer: a matter for other regions alone.
+        is_same: Streams do not show it. The item is as it was before, only newer, which matters to other regions.
+            Or it is a filler, with which a split or a recovery ends a shard: that has `CAUSE_REGION` and no item.
     """
 
     position: int

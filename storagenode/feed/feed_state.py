@@ -269,15 +269,17 @@ def divided(
     """Return the feed states of a split partition and of its new child, from `position` on.
 
     The child has no records yet. Expiry entries are ordered by time, not by key, so both partitions rebuild theirs.
-    A stream's open shard is closed, and each partition continues in a new shard that names it as its parent. An
-    open shard without records stays open, and the child's shard gets the same parent.
+    A stream's open shard is closed, and each partition continues in a new shard that names it as its parent.
+
+    Shards are named by their first position, so one without records cannot have a child in its own partition. The
+    leader therefore puts a filler record before the split. Releases up to 1.0.0rc1 do not, and all replicas must
+    apply their entries alike: the empty shard stays open, and the child's shard gets the same parent.
     """
     shards: list[StreamShard] = []
     kept = state.shards
     for shard in state.open_shards:
         parent = (group, shard.first, shard.opened_ms)
         if position < shard.first:
-            # Probe: a partition splits while its open shard has no records.
             parent = (shard.parent_group, shard.parent_first, shard.parent_opened_ms)
         else:
             kept = _closed(kept, shard.label, position, now_ms)
@@ -330,11 +332,7 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
 
 
 def _shard(
-    state: FeedState,
-    label: str,
-    position: int,
-    now_ms: int,
-    parent: tuple[int, int, int] = (0, 0, 0),
+    state: FeedState, label: str, position: int, now_ms: int, parent: tuple[int, int, int]
 ) -> StreamShard:
     """Return an open shard that begins after a position. `parent` has that shard's group, beginning and time."""
     return StreamShard(label, position + 1, None, now_ms, 0, *parent, state.recoveries)
@@ -414,7 +412,12 @@ def _progress(
 
 
 def configured(
-    state: FeedState, rules: TableRules, position: int, now_ms: int, newest_us: int = 0
+    state: FeedState,
+    rules: TableRules,
+    position: int,
+    now_ms: int,
+    newest_us: int = 0,
+    group: int = 0,
 ) -> FeedChange | None:
     """Return the change that puts newer rules in force; None if they are not newer.
 
@@ -424,6 +427,7 @@ def configured(
         position: The position of the feed's newest record.
         now_ms: Unix milliseconds, for shards.
         newest_us: No change so far has a later time stamp; 0 if that is not known.
+        group: The partition's group, for shards.
     """
     old = state.rules
     if old is not None and rules.version <= old.version:
@@ -436,7 +440,7 @@ def configured(
     if rules.archive != ("" if old is None else old.archive):
         archived = Archived(rules.archive, position, begun_position=position, begun_us=newest_us)
         change = merged(change, FeedChange(archived=archived))
-    if (shards := _with_streams(state, _labels(rules), position, now_ms)) != state.shards:
+    if (shards := _with_streams(state, _labels(rules), group, position, now_ms)) != state.shards:
         change = merged(change, FeedChange(shards=shards))
     if rules.expiry_attribute != (None if old is None else old.expiry_attribute):
         prepared = BACKFILL_DONE if rules.expiry_attribute is None else b""
@@ -466,9 +470,12 @@ def _bases(state: FeedState, rules: TableRules, position: int) -> list[tuple[int
 
 
 def _with_streams(
-    state: FeedState, labels: list[str], position: int, now_ms: int
+    state: FeedState, labels: list[str], group: int, position: int, now_ms: int
 ) -> list[StreamShard]:
-    """Return the shards with an open one for each of these streams, and for no other."""
+    """Return the shards with an open one for each of these streams, and for no other.
+
+    A catalog that was set back can make an ended stream go on. It does so in a child of its last shard.
+    """
     recorded = [shard.label for shard in state.open_shards]
     shards = state.shards
     for label in recorded:
@@ -476,9 +483,13 @@ def _with_streams(
             shards = _closed(shards, label, position, now_ms)
     for label in labels:
         if label not in recorded:
-            # A label and a first position name one shard, even if a stream goes on after it had ended empty.
-            shards = [s for s in shards if (s.label, s.first) != (label, position + 1)]
-            shards.append(_shard(state, label, position, now_ms))
+            last = next((s for s in reversed(shards) if s.label == label), None)
+            parent = (0, 0, 0) if last is None else (group, last.first, last.opened_ms)
+            if last is not None and last.first > position:
+                # A label and a first position name one shard, so the new one replaces one that has ended empty.
+                parent = (last.parent_group, last.parent_first, last.parent_opened_ms)
+                shards = [s for s in shards if s is not last]
+            shards = [*shards, _shard(state, label, position, now_ms, parent)]
     return shards
 
 

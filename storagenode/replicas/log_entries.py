@@ -27,9 +27,10 @@ changes, or deletes though it is not there. So does an expiry in a global table.
 order. What a transaction does to items is an outcome like any other, in the entry that commits it. In an
 archived partition `decided` is the time of its decision, where another partition made that; else 0.
 
-An entry may ask every replica for a digest of its state right behind it (`scrubbing`). One with a `split` has no
-outcomes: it divides the partition (`splits`), and its counters are those of what stays. A little before that, one
-asks every replica for a checkpoint, so that the one which a split needs has little to do.
+An entry may ask every replica for a digest of its state right behind it (`scrubbing`). One with a `split` takes
+no writes: it divides the partition (`splits`), and its counters are those of what stays. It has a filler record if
+an open shard has no records (`leading.feed`). A little before that, an entry asks every replica for a checkpoint,
+so that the one which a split needs has little to do.
 
 Everything is msgpack. A version is never reused; old versions stay readable; fields are added at the end, and older
 releases do not see them. What must not be missed by them comes with a new version. That stands first in every one.

@@ -17,7 +17,13 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from datamodel.catalog.rows import RECOVERY_SHIFT
-from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
+from datamodel.items.key_encoding import (
+    ITEMS_PART,
+    collection_start,
+    part_of,
+    part_start,
+    unused_key,
+)
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.places import Child
 from raft.group import GroupId
@@ -52,6 +58,7 @@ TIMEOUT_S = 4.0
 """After this timeout, the split is reported as still running."""
 LOST = "leadership was lost"
 ONE_ITEM = "it has one item, or one item collection in a table with local indexes"
+TOO_NARROW = "its sort keys differ only by zero bytes at their end"
 WITHDRAWN = "the split was withdrawn"
 
 
@@ -242,6 +249,8 @@ class Splitter:
             start = collection_start(start)
         if not replica.start < start < replica.end:
             raise Indivisible(ONE_ITEM)
+        if unused_key(replica.start, replica.end) is None:  # a stream's filler record needs one
+            raise Indivisible(TOO_NARROW)
         return start
 
     async def _median(self, replica: Replica) -> bytes:
@@ -341,6 +350,7 @@ class Splitter:
             is_settled = group.may_change_configuration() and not any(m.is_learner for m in members)
             # Another leader may have split the partition since the estimate.
             is_valid = tally.start < splitting.upper if is_estimate else splitting.tally is tally
+            is_valid &= unused_key(replica.start, splitting.upper) is not None
             # This is the check that fences a late request: a withdrawal or a new term can come while it counts.
             if not (is_valid and is_settled) or self._why_stale(replica, request) is not None:
                 return None

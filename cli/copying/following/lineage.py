@@ -59,8 +59,8 @@ class Lineage:
         """Return the parents of new shards that are neither listed nor known."""
         listed = {each.shard_id for each in listing}
         parents = {each.parent for each in listing if each.shard_id not in self._shards}
-        # When a Quorate partition splits while its shard is empty, the new shard names that one's parent, which may
-        # be long gone.
+        # When Quorate up to 1.0.0rc1 splits a partition whose shard is empty, the new shard names that one's
+        # parent, which may be long gone.
         passed = {each.parent for each in self._shards.values()}
         return parents - listed - self._shards.keys() - passed - {""}
 

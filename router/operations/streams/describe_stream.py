@@ -4,11 +4,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from datamodel.api.requests import DescribeStreamInput
+from datamodel.catalog.rows import StreamRow
 from datamodel.catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.errors import ValidationError
 from datamodel.listings import page_of
-from router.context import Call
-from router.streams.stream_access import Shard, find_stream, shards_of
+from router.context import Call, Services
+from router.streams.stream_access import Shard, cluster_of, find_stream, shards_of
 from runtime.streams.stream_ids import parse_shard_id
 
 _LIMIT_MAX = 100
@@ -23,6 +24,9 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     if request.ExclusiveStartShardId is not None:
         parse_shard_id(request.ExclusiveStartShardId)
     shards = await shards_of(stream, call.services, call.deadline)
+    if stream.status == "ENABLING" and not _has_begun_everywhere(stream, shards, call.services):
+        # A reader that lists once would take these for all, and the others are nobody's children.
+        shards = []
     chosen = request.ShardFilter
     if chosen is not None:
         if chosen.Type is None or chosen.ShardId is None:
@@ -42,6 +46,11 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     if last is not None:
         described["LastEvaluatedShardId"] = last
     return {"StreamDescription": described}
+
+
+def _has_begun_everywhere(stream: StreamRow, shards: list[Shard], services: Services) -> bool:
+    partitions = cluster_of(stream, services).catalog.view.partitions(stream.shard_table_id)
+    return {row.group for row in partitions} <= {shard.group for shard in shards}
 
 
 def _shown(found: Shard) -> dict[str, Any]:

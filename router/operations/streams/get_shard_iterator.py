@@ -102,10 +102,10 @@ def _milliseconds(time_s: float) -> int:
 async def _is_lost(stream: StreamRow, shard: Shard, position: int, call: Call) -> bool:
     """Whether a position is past the end at which `quorate recover` has cut the shard: its reader is at that end.
 
-    Such a shard ends with records that streams do not show.
+    Such a shard ends with many records that streams do not show. One that a split has filled has a single one.
     """
     first, last = shard.shard.first, shard.shard.last
-    if last is None or not first <= last < position:
+    if last is None or not first < last < position:
         return False
     page = await read(stream, shard.group, first, last, call.services, call.deadline)
     return not page.records and not page.trimmed

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
+from datamodel.items.key_encoding import unused_key
 from datamodel.items.stored_items import LockedRecord
-from proto.wire.feed_messages import FeedBatch, TableRules
+from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, TableRules
 from proto.wire.messages import Write
 from raft.group import GroupId
 from storagenode.feed.consumers import Images
@@ -28,7 +29,7 @@ from storagenode.replicas.deletion_tally import DeletionTally
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart
-from storagenode.replicas.log_entries import Expiry, WriteOutcome
+from storagenode.replicas.log_entries import Change, Expiry, WriteOutcome
 
 FeedMaker: TypeAlias = Callable[[FeedState, int, int], FeedChange | None]
 """Computes an entry's change of the feed from the feed's state, its position and the time (Unix ms)."""
@@ -42,6 +43,7 @@ class FeedOwner(Protocol):
 
     group_id: GroupId
     table_id: int
+    start: bytes
     feed: FeedState
     feed_position: int
     records_all: bool
@@ -169,7 +171,8 @@ class LeaderFeed(EntryPart):
         makers, self._makers = self._makers, []
         pages, self._pages = self._pages, []
         for wanted in rules:
-            made = configured(self._state, wanted, position, now_ms, draft.timestamp)
+            group = self._owner.group_id
+            made = configured(self._state, wanted, position, now_ms, draft.timestamp, group)
             if made is not None:
                 change = merged(change, made)
                 self._follow(changed(self._state, made))
@@ -220,8 +223,26 @@ class LeaderFeed(EntryPart):
             draft.feed = merged(draft.feed, FeedChange(sources=self._batches))
             self._batches = []
         if draft.split is not None:
+            if any(shard.first > draft.feed_position for shard in self._state.open_shards):
+                # Probe: a partition splits while its open shard has no records.
+                self._add_filler(draft, draft.split.child.end)
             group, now_ms = self._owner.group_id, draft.timestamp // 1000
             self._state = divided(self._state, group, draft.feed_position, now_ms)[0]
+
+    def _add_filler(self, draft: Draft, end: bytes) -> None:
+        """Add a feed record that changes nothing, so that a split can close every open shard.
+
+        An entry makes such a record only of a mutation, so it deletes a key that no item has. Streams do not show
+        it, since it `is_same`, and its cause keeps it from being sent to other regions.
+        """
+        key = unused_key(self._owner.start, end)
+        assert key is not None, "a partition without such a key is not split"
+        change = Change(0, None, None, [], is_same=True, has_undo=self._state.needs_undo)
+        draft.outcomes.append(
+            WriteOutcome(b"", [(key, None, 0)], [], changes=[change], cause=CAUSE_REGION)
+        )
+        draft.writes.append(None)
+        draft.feed_position += 1
 
     def stands_at(self, source: int) -> tuple[FeedBatch, int]:
         """Return a source's progress once everything proposed is applied, and the proposal that sets it."""

@@ -398,7 +398,8 @@ class Leadership:
         if draft.has_parts:
             draft.has_parts = any(part.is_involved for part in self._parts)
         if proposal is not None:
-            self._load.add_writes(proposal.entry.outcomes)
+            if proposal.entry.split is None:  # its filler's key must not become a sample
+                self._load.add_writes(proposal.entry.outcomes)
             self.proposals[proposal.number] = proposal
             self._unapplied.append(proposal)
         elif draft.dependents:

@@ -1,8 +1,10 @@
 """A table with a stream, in a database on the test's own loop."""
 
 from contextlib import asynccontextmanager
+from unittest import mock
 
 from proto import admin_pb2
+from storagenode.replicas.leading.feed import LeaderFeed
 from tests.local.database import HERE, STREAM, started
 
 HOUR_S = 3600
@@ -36,6 +38,12 @@ class StreamedTable:
         assert await catalog.wait_for(
             lambda view: len(view.partitions(table_id).rows) == wanted and not view.jobs, 60
         )
+
+    async def split_without_filler(self):
+        """Split as releases up to 1.0.0rc1 do: an empty shard stays open, and gets a sibling."""
+        with mock.patch.object(LeaderFeed, "_add_filler") as skipped:
+            await self.split()
+        assert skipped.called
 
     async def roll_over(self):
         """Close every shard that has records."""

@@ -160,14 +160,14 @@ async def test_records_that_were_trimmed_unread_end_the_call(unread):
 @pytest.mark.parametrize("has_parent", [False, True])
 @pytest.mark.parametrize("unread", ["nothing", "in the sibling", "in a sibling that is gone"])
 @on_loop
-async def test_a_trim_is_noticed_after_a_split_of_a_shard_without_records(unread, has_parent):
+async def test_a_trim_is_noticed_in_the_sibling_of_a_shard_without_records(unread, has_parent):
     async with followed() as (table, client):
         await table.put(has_parent)
         await table.roll_over()
         client.call()
         await client.take()
         client.lose_call()
-        await table.split()
+        await table.split_without_filler()
         await table.put(unread != "nothing")  # the keys 0 to 2 belong to the new partition
         if "gone" in unread:
             await table.roll_over()
@@ -180,6 +180,25 @@ async def test_a_trim_is_noticed_after_a_split_of_a_shard_without_records(unread
         else:
             with pytest.raises(grpc.RpcError) as raised:
                 await client.take()
+            assert raised.value.code() is grpc.StatusCode.OUT_OF_RANGE
+
+
+@pytest.mark.parametrize("hours", [23, 25])
+@on_loop
+async def test_a_position_before_a_splits_filler_lasts_as_long_as_that_is_kept(hours):
+    """Afterwards nothing proves that the record was no change."""
+    async with followed() as (table, client):
+        client.call()
+        await client.take()
+        client.lose_call()
+        await table.split()
+        await table.database.advance(hours * HOUR_S)
+        kept = await table.put(10)
+        if hours < 24:
+            assert await client.resume_to_the_end() == kept
+        else:
+            with pytest.raises(grpc.RpcError) as raised:
+                await client.resume_to_the_end()
             assert raised.value.code() is grpc.StatusCode.OUT_OF_RANGE
 
 

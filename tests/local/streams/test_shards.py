@@ -1,11 +1,16 @@
 """Shard ids have their time and ascend, which consumers count on."""
 
+import asyncio
+from unittest import mock
+
 import pytest
 
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.stream import listed
 from datamodel.catalog.rows import setting_key
-from tests.local.database import HERE, THERE, Refused, on_loop
+from router.streams.stream_access import shards_of
+from storagenode.replicas.replica import Replica
+from tests.local.database import HERE, STREAM, THERE, Refused, on_loop
 from tests.local.streams.table import HOUR_S, keys_in, streamed_table
 
 
@@ -105,9 +110,10 @@ async def test_ids_depend_neither_on_the_parent_being_kept_nor_on_a_current_cata
             await table.iterator(child.replace("-0", "-1", 1), "LATEST")
 
 
+@pytest.mark.parametrize("split", ["split", "split_without_filler"])
 @on_loop
-async def test_a_copy_follows_the_split_of_a_partition_that_was_quiet_for_days():
-    """The empty shard stays open. Its new sibling names a parent that is long gone, and has no old changes."""
+async def test_a_copy_follows_the_split_of_a_partition_that_was_quiet_for_days(split):
+    """Without a filler, the new shard names a parent that is long gone, and has no old changes."""
     async with streamed_table() as table:
         now = table.database.now
 
@@ -121,10 +127,64 @@ async def test_a_copy_follows_the_split_of_a_partition_that_was_quiet_for_days()
         lineage.add(await listing(), created_at=0)
         await table.database.advance(25 * HOUR_S)
         lineage.reach(*lineage.readable(), read_at := now() - 1)
-        await table.split()
+        await getattr(table, split)()
         assert not lineage.missing_parents(await listing())
         lineage.add(await listing(), created_at=0)
-        assert (len(lineage.readable()), lineage.current_at()) == (2, read_at)
+        assert lineage.current_at() == read_at
+        if split == "split":
+            lineage.finish(*lineage.readable())
+        assert len(lineage.readable()) == 2
+
+
+@on_loop
+async def test_splits_without_a_write_between_give_each_shard_a_closed_parent():
+    async with streamed_table() as table:
+        await table.put(40)
+        await table.roll_over()
+        first, root = await table.shards()
+        iterator = await table.iterator(root, "LATEST")
+        for _ in range(3):
+            await table.split()
+        assert await table.read(iterator) == ([], None)
+        shards = await table.shards(after=first)
+        ranges = {name: each["SequenceNumberRange"] for name, each in shards.items()}
+        closed = [name for name in shards if "EndingSequenceNumber" in ranges[name]]
+        parents = [each["ParentShardId"] for name, each in shards.items() if name != root]
+        assert (len(closed), sorted(parents)) == (7, sorted(2 * closed))
+        last = ranges[root]["EndingSequenceNumber"]
+        iterator = await table.iterator(root, "AFTER_SEQUENCE_NUMBER", SequenceNumber=last)
+        assert await table.read(iterator) == ([], None)
+        beyond = str(int(last) + 10**10)
+        with pytest.raises(Refused, match="Invalid SequenceNumber"):
+            await table.iterator(root, "AT_SEQUENCE_NUMBER", SequenceNumber=beyond)
+
+
+@on_loop
+async def test_a_stream_lists_no_shard_until_it_has_begun_in_all_partitions():
+    configure, held = Replica.configure_rules, []
+
+    def hold_the_first(*arguments):
+        if held and held[0][0] is not arguments[0]:
+            configure(*arguments)
+        else:
+            held.append(arguments)
+
+    async with streamed_table(2) as table:
+        database = table.database
+        await table.disable()
+        with mock.patch.object(Replica, "configure_rules", hold_the_first):
+            made = await database.on_table("UpdateTable", **STREAM)
+            table.arn = made["TableDescription"]["LatestStreamArn"]
+            services = database.router(HERE).services
+            assert await services.catalog.wait_for(lambda view: len(view.streams) == 2, 60)
+            (row,) = (it for it in services.catalog.view.streams.values() if it.label in table.arn)
+            async with asyncio.timeout(60):
+                while not await shards_of(row, services, services.now() + 10):  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+            assert await table.shards() == {}
+        configure(*held[-1])
+        assert await services.catalog.wait_for(lambda view: not view.jobs, 60)
+        assert len(await table.shards()) == 2
 
 
 @on_loop

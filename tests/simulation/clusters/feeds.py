@@ -402,9 +402,10 @@ class Feeds:
                 if record.position in seen:
                     self._world.violate("stream", (group, "position twice", record.position))
                 seen.add(record.position)
-                found.setdefault(shard.label, []).append(
-                    (record.key, _item(record.old), _item(record.new), record.cause)
-                )
+                if not record.is_same:
+                    found.setdefault(shard.label, []).append(
+                        (record.key, _item(record.old), _item(record.new), record.cause)
+                    )
             count = sum(1 for p in seen if shard.first <= p <= last)
             if count != last - shard.first + 1:
                 self._world.violate("stream", (group, shard, "records missing", count))

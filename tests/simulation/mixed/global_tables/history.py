@@ -191,7 +191,7 @@ class History(Part):
         table = self.tables.get(region)
         if not table or table.row.table_id != replica.table_id or index_of_key(replica.start):
             return
-        for outcome in entry.outcomes:
+        for outcome in () if entry.split else entry.outcomes:  # a split's filler is of no item
             bodies = {key: body for key, body, _ in outcome.mutations if part_of(key) == ITEMS_PART}
             versions = {key: (stamp, number) for key, stamp, number in outcome.versions or ()}
             for whole_key in bodies | versions:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from datamodel.errors import ValidationError
 from datamodel.items.key_encoding import (
+    ITEMS_PART,
     KeySchema,
     SortCondition,
     check_item_key,
@@ -19,11 +20,14 @@ from datamodel.items.key_encoding import (
     collection_range,
     encode_key,
     key_of,
+    part_of,
     partition_bounds,
     segment_range,
     table_range,
+    unused_key,
 )
 from datamodel.items.numbers import normalise_number
+from datamodel.limits import SORT_KEY_SIZE_BYTES_MAX
 
 HASH_ONLY = KeySchema("pk", "S")
 STRINGS = KeySchema("pk", "S", "sk", "S")
@@ -295,3 +299,33 @@ def test_keys_of_items(schema, item, message):
     with pytest.raises(ValidationError) as caught:
         check_item_key(schema, item)
     assert caught.value.message == message
+
+
+def binary_key(partition: bytes, sort: bytes) -> bytes:
+    return encode_key(TABLE, KeySchema("pk", "B", "sk", "B"), {"pk": b(partition), "sk": b(sort)})
+
+
+_FEW_BYTES = st.lists(st.sampled_from(b"\0\1\xff"), min_size=1, max_size=3).map(bytes)
+_BOUNDS = st.one_of(
+    st.sampled_from(partition_bounds(TABLE, 4)),
+    st.builds(binary_key, st.sampled_from((b"\0", b"a\0", b"a")), _FEW_BYTES),
+)
+
+
+@given(st.sets(_BOUNDS, min_size=2, max_size=2).map(sorted))
+def test_a_range_has_a_key_that_is_of_no_item(bounds):
+    start, end = bounds
+    key = unused_key(start, end)
+    if key is None:
+        assert end.startswith(start)
+        assert not any(end[len(start) :])
+    else:
+        assert start <= key < end
+        is_too_long = key.startswith(start) and len(key) - len(start) > SORT_KEY_SIZE_BYTES_MAX
+        assert part_of(key) != ITEMS_PART or is_too_long
+
+
+def test_only_a_range_of_sort_keys_that_differ_by_zeros_has_no_unused_key():
+    start = binary_key(b"a", b"a")
+    assert unused_key(start, start + bytes(SORT_KEY_SIZE_BYTES_MAX - 1)) is None
+    assert unused_key(start, start + b"\0\1") is not None

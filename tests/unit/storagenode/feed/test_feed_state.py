@@ -78,6 +78,17 @@ def test_streams_open_and_close_shards():
     assert [shard.last for shard in both.shards] == [25, 30, None]
 
 
+@pytest.mark.parametrize(("ends_at", "firsts"), [(4, [1, 5]), (6, [1, 5, 7])])
+def test_an_ended_stream_goes_on_in_a_child_of_its_last_shard_with_records(ends_at, firsts):
+    state = first_state(rules(1, stream=STREAM), 0)
+    state = after(changed(state, rolled_over(state, 7, 4, 100, 1)), rules(2), ends_at, 200)
+    state = changed(state, configured(state, rules(3, stream=STREAM), ends_at, 300, group=7))
+    assert [shard.first for shard in state.shards] == firsts
+    *_, parent, child = state.shards
+    assert (child.last, child.opened_ms, child.parent_group) == (None, 300, 7)
+    assert (child.parent_first, child.parent_opened_ms) == (parent.first, parent.opened_ms)
+
+
 def test_old_shards_roll_over():
     state = first_state(rules(1, stream=STREAM), 1000)
     assert rolled_over(state, 7, 0, 9000, 500) is None, "it has no records"

@@ -6,9 +6,10 @@ from random import Random
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from datamodel.items.stored_items import LockedRecord, record_size
-from proto.wire.feed_messages import FeedBatch, GlobalIndexRule, StreamRule, TableRules
+from proto.wire.feed_messages import FeedBatch, GlobalIndexRule, ReadFeed, StreamRule, TableRules
 from proto.wire.messages import Get, NotLeader, Query, Unavailable, Value, Written, WrongPartition
 from proto.wire.places import Child
 from proto.wire.transaction_messages import CHANGING, GetTogether
@@ -24,7 +25,7 @@ from storagenode.replicas.splits import HOLD_S, POLL_S
 from storagenode.serving import splitting
 from storagenode.serving.splitting import SETTLE_S, Indivisible, SplitDeferred, Splitter
 from tests.support.expiring import expire_after
-from tests.support.partition import World, delete, item, put, read
+from tests.support.partition import World, delete, fresh_state, item, put, read
 
 REPLICAS = [(1, "node-1"), (2, "node-2"), (3, "node-3")]
 
@@ -503,7 +504,52 @@ def test_a_streams_shard_ends_and_both_parts_go_on_in_its_children():
     assert (upper.trimmed, upper.split_position, upper.inherited) == (20, 20, [1])
 
 
-def test_a_shard_without_records_goes_on_and_has_the_same_parent_as_its_sibling():
+def streamed(start=b"a", end=b"z", labels="L"):
+    rules = TableRules(1, ["pk"], stream=StreamRule(labels, "KEYS_ONLY"))
+    return World(state=replace(fresh_state(start, end), feed=first_state(rules, 5))).lead()
+
+
+def lineage(state):
+    return [(each.first, each.last, each.parent_first) for each in state.shards]
+
+
+@pytest.mark.parametrize("writes", [0, 1])
+def test_every_split_closes_the_shard_and_only_an_empty_one_gets_a_filler(writes):
+    world = streamed()
+    for _ in range(writes):
+        world.written(put("b"))
+    samples = list(world.replica.status.load.samples)
+    asyncio.run(run_split(world, at=b"m"))
+    assert lineage(world.replica.feed) == [(1, 1, 0), (2, None, 1)]
+    assert lineage(world.replica.pending_children[0].state.feed) == [(2, None, 1)]
+    world.replica.on_feed(world.link, ReadFeed(1, 7, 0, 10, 0, "L", 1))
+    (page,) = world.link.take()
+    assert (len(page.records), page.has_ended) == (writes, True)
+    assert (world.replica.item_count, list(world.replica.status.load.samples)) == (writes, samples)
+
+
+def test_one_filler_closes_the_shards_of_all_streams():
+    world = streamed()
+    world.written(put("b"))
+    rules = TableRules(2, ["pk"], stream=StreamRule("L M", "KEYS_ONLY"))
+    world.replica.configure_rules(rules, lambda _: None)
+    asyncio.run(run_split(world, at=b"m"))
+    assert lineage(world.replica.feed) == [(1, 2, 0), (2, 2, 0), (3, None, 1), (3, None, 2)]
+
+
+def test_a_partition_without_a_stream_gets_no_filler(world):
+    asyncio.run(run_split(world, at=b"m"))
+    assert world.replica.feed_position == 0
+
+
+def test_a_partition_without_a_key_for_a_filler_is_not_split():
+    start = bytes(range(1, 20)) + b"\0\1a"
+    with pytest.raises(Indivisible, match="zero bytes"):
+        asyncio.run(run_split(streamed(start, start + b"\0\0"), at=start + b"\0"))
+    asyncio.run(run_split(streamed(start, start + b"\0\1"), at=start + b"\0"))
+
+
+def test_a_split_of_an_earlier_release_leaves_an_empty_shard_open_beside_a_sibling():
     once, _ = divided(first_state(stream_rules(), 5), 7, 20, 99)
     lower, upper = divided(once, 7, 20, 100)
     assert lower.shards == once.shards
