@@ -380,7 +380,9 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         """Request a repair of a table's replicas, and report until it is proven."""
         await self._view_with_own(request.table_name, context, _ONE_COPY)
         async with _refusals(context):
-            async for verdicts in self._replicas.repair(request.table_name):
+            async for verdicts in self._replicas.repair(
+                request.table_name, admits_old_items=request.admits_old_items
+            ):
                 yield admin_pb2.RepairTableResponse(verdicts=verdicts)
 
     async def AcceptLoss(  # noqa: N802
@@ -388,7 +390,9 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
     ) -> admin_pb2.AcceptLossResponse:
         """Let a stranded or stale replica serve what it has."""
         async with _refusals(context):
-            is_regional = await accept_loss(self._catalog, request.table_name, self._now_ms)
+            name = request.table_name
+            state = await self._replicas.own_state(name)
+            is_regional = await accept_loss(self._catalog, name, self._now_ms, state)
         return admin_pb2.AcceptLossResponse(is_regional=is_regional)
 
     async def TakeOver(  # noqa: N802

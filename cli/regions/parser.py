@@ -98,6 +98,11 @@ def add_regions(commands: Commands) -> None:
         metavar="SECONDS",
         help="stop waiting after this long, with exit code 1; the repair goes on (default: no limit)",
     )
+    add_consent(
+        repaired,
+        "--admit-old-items",
+        "let the other regions take this one's items that they refuse for their age; any that were deleted return",
+    )
     accepted = add(
         "accept-loss",
         "let a stranded or stale replica in this region serve what it has",
@@ -191,6 +196,7 @@ def _repair(flags: argparse.Namespace) -> int:
             admin,
             flags.table,
             flags.timeout,
+            admits_old_items=flags.admit_old_items,
             as_json=flags.json,
             out=sys.stdout,
             progress=sys.stderr,

@@ -141,6 +141,7 @@ def repair_table(
     table_name: str,
     timeout_s: float | None,
     *,
+    admits_old_items: bool = False,
     as_json: bool,
     out: TextIO,
     progress: TextIO,
@@ -150,7 +151,7 @@ def repair_table(
     Raises:
         Failed: A replica is not proven, or the admin refused.
     """
-    request = admin_pb2.RepairTableRequest(table_name=table_name)
+    request = admin_pb2.RepairTableRequest(table_name=table_name, admits_old_items=admits_old_items)
     line = ProgressLine(progress, time.monotonic)  # noqa: TID251 - the root of this command
 
     def read(stub: Any) -> list[admin_pb2.ReplicaVerdict]:

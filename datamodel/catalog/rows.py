@@ -174,7 +174,8 @@ class NodeRow:
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
     other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
     `can_convert`: it knows fences, and copies between clusters. `can_repair`: it pulls and serves repairs of global
-    tables. Only the node itself writes its row, so older admins cannot drop these.
+    tables. `keeps_deletions`: it remembers those of a global table without other replicas. Only the node itself
+    writes its row, so older admins cannot drop these.
     """
 
     node_id: str
@@ -191,6 +192,7 @@ class NodeRow:
     encrypts: bool = False
     can_convert: bool = False
     can_repair: bool = False
+    keeps_deletions: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -381,6 +383,7 @@ def _node_attributes(row: NodeRow) -> Item:
         **({"encrypts": {"BOOL": True}} if row.encrypts else {}),
         **({"can_convert": {"BOOL": True}} if row.can_convert else {}),
         **({"can_repair": {"BOOL": True}} if row.can_repair else {}),
+        **({"keeps_deletions": {"BOOL": True}} if row.keeps_deletions else {}),
         **({"host": text(row.host)} if row.host else {}),
     }
 
@@ -485,6 +488,7 @@ def _parse_node(item: StoredItem) -> NodeRow:
         encrypts="encrypts" in item,
         can_convert="can_convert" in item,
         can_repair="can_repair" in item,
+        keeps_deletions="keeps_deletions" in item,
         host=item["host"]["S"] if "host" in item else "",
     )
 

@@ -15,6 +15,14 @@ the number of the region where it was made (`datamodel.catalog.regions`). The hi
 COPY_DONE: Final = b"\xff"
 """The value of `SentTo.copied` that keeps a node of the previous release from copying all items to a region."""
 
+BEHIND_MS: Final = 1000
+"""The age of the oldest unsent change from which a replica is behind. Some changes are always under way."""
+TOO_OLD: Final = "TooOld"
+"""The code with which a partition refuses another region's item, because it may have forgotten its deletion."""
+OLD_ITEMS: Final = "it has items that may have been deleted and forgotten here"
+NOT_WHOLE: Final = "the source is not whole"
+"""The two reasons in `RepairReport.waits_for` on which verdicts depend."""
+
 
 class PeerRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """Another region's replica with which a partition exchanges repairs.
@@ -41,6 +49,8 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         created_us: When this region's table was created.
         has_other_writers: Whether clients may write to a member that is no source, because it was being filled when
             this region last heard of it.
+        admitted: The regions whose items are taken at any age, in this epoch's first pass. An operator has said so.
+        loss_accepted_ms: When an operator last let this region's unfilled partitions serve. Only a change counts.
     """
 
     replica_id: int
@@ -49,6 +59,8 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     horizon_us: int = 0
     created_us: int = 0
     has_other_writers: bool = False
+    admitted: list[str] = []
+    loss_accepted_ms: int = 0
 
     @property
     def sources(self) -> list[PeerRule]:
@@ -96,12 +108,19 @@ class Repairs(msgspec.Struct, array_like=True, gc=False, frozen=True):
         floor_us: Stands in for `complete_us` while that is 0. It is the time at which the partition began empty, or
             the lowest `fresh_us` of its sources. 0: the table's creation.
         is_filled: Whether any pass has ended.
+        awaits_items: Whether it began empty beside a source, and no pass has ended since. It then serves nobody.
     """
 
     pulled: list[Pulled] = []
     complete_us: int = 0
     floor_us: int = 0
     is_filled: bool = False
+    awaits_items: bool = False
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it has had every item from before the horizon, so that it lacks one only after its deletion."""
+        return self.is_filled or bool(self.complete_us)
 
     def pulled_from(self, peer: PeerRule) -> Pulled:
         """Return the progress from a replica. That from an earlier one in its region does not count."""
@@ -139,7 +158,7 @@ class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     Attributes:
         region: Number of this region.
-        peers: Names of the regions that have the other replicas.
+        peers: Names of the regions that have the other replicas. There may be none.
         let_go: Unused; it keeps its place in stored rules.
         repair: None until the table is migrated (`datamodel.catalog.migrations`).
     """
@@ -180,11 +199,17 @@ class Sending(msgspec.Struct, array_like=True, gc=False, frozen=True):
         pending: Changes that it does not have yet.
         latency_us: How long changes took lately until it had them; 0: there were none.
         copied: Always 1. Admins of the previous release read it.
+        waited_us: How long the oldest pending change has waited, by the leader's monotonic clock.
     """
 
     pending: int
     latency_us: int
     copied: float = 1.0
+    waited_us: int = 0
+
+    def since_us(self, stamp_us: int, now_us: int) -> int:
+        """Return since when the oldest pending change waits, given its time stamp; 0 if that is 0."""
+        return min(stamp_us, now_us - self.waited_us)
 
 
 class AskRepair(msgspec.Struct, array_like=True, tag=25, gc=False, frozen=True):

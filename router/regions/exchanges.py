@@ -81,7 +81,7 @@ async def _merge(
     ours, news = replication_of(changed), replication_of(theirs)
     # A change would make the job that creates the table begin its step again. The caller repeats its news.
     if table.status != "CREATING" and not is_outsider(ours, news.region, members_of(news)):
-        changed = heard(changed, news.region, members_of(news), horizon_us(news))
+        changed = heard(changed, news.region, members_of(news))
         if not own_member(replication_of(changed)).has_ended:
             changed = with_their_settings(changed, news.settings, now_ms(call))
     return await merge_writes(table, changed, theirs, call), _answer_of(changed)

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import PullRequest, PullResponse
 from proto.wire.messages import Answer, Refused
-from proto.wire.region_messages import AskRepair, RepairPage
+from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.item_versions import TIMEOUT_S, NotReadable, TableKeys
 from runtime.cluster.key_gate import key_refusal
@@ -38,7 +38,7 @@ async def answer_pull(
         NotReadable: Nothing can be given now, or the ranges are malformed.
     """
     if table.awaits_copy:
-        raise NotReadable("the source is not whole")
+        raise NotReadable(NOT_WHOLE)
     if repair_rule(table) is None:  # an older node would close the link
         raise NotReadable("the source's region runs an older release")
     keys = TableKeys(table.table_id)

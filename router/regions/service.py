@@ -30,7 +30,7 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
-from proto.wire.region_messages import Version
+from proto.wire.region_messages import TOO_OLD, Version
 from router.context import RequestContext, Services
 from router.regions.beats import take_beat
 from router.regions.comparing import Comparisons
@@ -59,6 +59,7 @@ ATTEMPTS_MAX: Final = 5
 
 _Status = grpc.StatusCode
 _Versioned: TypeAlias = tuple[Version, Action]
+_Applied: TypeAlias = replication_pb2.ApplyResponse
 _Compares = TypeVar(
     "_Compares",
     replication_pb2.DigestsRequest,
@@ -124,13 +125,14 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         self, request: replication_pb2.ApplyRequest, context: Any
     ) -> replication_pb2.ApplyResponse:
         """Apply another region's versions of items."""
+        response = replication_pb2.ApplyResponse()
         try:
-            await self._apply(request)
+            await self._apply(request, response)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
-        return replication_pb2.ApplyResponse()
+        return response
 
-    async def _apply(self, request: replication_pb2.ApplyRequest) -> None:
+    async def _apply(self, request: replication_pb2.ApplyRequest, response: _Applied) -> None:
         """Give each partition the versions of its items."""
         entry = self._entry(request)
         self._check_writer(request)
@@ -150,7 +152,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             newest[key] = version, action
         left = list(newest.values())
         for _ in range(ATTEMPTS_MAX):
-            reason, left = await self._write(entry, left)
+            reason, left = await self._write(entry, left, response)
             if not left:
                 return
             if reason:
@@ -159,22 +161,22 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         raise _Refused(_Status.UNAVAILABLE, "the table's partitions have moved")
 
     async def _write(
-        self, entry: TableEntry, versions: list[_Versioned]
+        self, entry: TableEntry, versions: list[_Versioned], response: _Applied
     ) -> tuple[str, list[_Versioned]]:
         """Send versions to their partitions: what is left to be done, and why unless partitions have moved."""
         groups: dict[int, list[_Versioned]] = {}
         for each in versions:
             groups.setdefault(entry.group_of(each[1].key), []).append(each)
         if len(groups) == 1:  # a task would cost further turns of the loop
-            return await self._write_to(entry, *groups.popitem())
+            return await self._write_to(entry, *groups.popitem(), response)
         outcomes = await asyncio.gather(
-            *(self._write_to(entry, group, part) for group, part in groups.items())
+            *(self._write_to(entry, group, part, response) for group, part in groups.items())
         )
         reasons = [reason for reason, _ in outcomes if reason]
         return reasons[0] if reasons else "", [each for _, left in outcomes for each in left]
 
     async def _write_to(
-        self, entry: TableEntry, group: int, versions: list[_Versioned]
+        self, entry: TableEntry, group: int, versions: list[_Versioned], response: _Applied
     ) -> tuple[str, list[_Versioned]]:
         """Send versions to a partition; returns as `_write`."""
         request = Write(
@@ -192,16 +194,20 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             case Written(reasons=[]):
                 return "", []
             case Written(reasons=reasons):
-                waiting = [v for v, r in zip(versions, reasons, strict=True) if r.code != "None"]
-                return "items of undecided transactions", waiting
+                response.has_refused |= any(each.code == TOO_OLD for each in reasons)
+                pairs = zip(versions, reasons, strict=True)
+                waiting = [each for each, why in pairs if why.code not in ("None", TOO_OLD)]
+                return "items of undecided transactions" if waiting else "", waiting
             case WrongPartition():
                 # Probe: another region's versions reach a partition that no longer has their keys.
                 return "", versions
             case Refused(code="ValidationException") if len(versions) > 1:
                 # With the items that they replace they may be too much for one log entry.
                 half = len(versions) // 2
-                reason, left = await self._write_to(entry, group, versions[:half])
-                other_reason, others_left = await self._write_to(entry, group, versions[half:])
+                reason, left = await self._write_to(entry, group, versions[:half], response)
+                other_reason, others_left = await self._write_to(
+                    entry, group, versions[half:], response
+                )
                 return reason or other_reason, left + others_left
             case Refused():
                 return f"{answer.code}: {answer.message}", versions

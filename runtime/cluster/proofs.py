@@ -12,7 +12,7 @@ from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share, table_range
 from proto.replication_pb2 import Proof
 from proto.wire.messages import Answer, Stats, StatsReply
-from proto.wire.region_messages import PeerRule, RepairReport
+from proto.wire.region_messages import NOT_WHOLE, OLD_ITEMS, PeerRule, RepairReport
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.table_rules import repair_rule
 
@@ -70,7 +70,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
         now_us=now_us,
         silent_partitions=silent,
         skipped_us=max((sent.skipped_us for each in replies for sent in each.sent), default=0),
-        backlogs=[_backlog(region, replies) for region in replication.peers],
+        backlogs=[_backlog(region, replies, now_us) for region in replication.peers],
     )
     _add_deletions(proof, replies)
     members = members_of(replication)
@@ -84,6 +84,12 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
     if (rule := repair_rule(table)) is None:
         return proof
     proof.is_stale = any(each.repairs.is_stale(rule) for each in reports)
+    unfilled = [each for each in reports if each.repairs.awaits_items]
+    proof.unfilled_partitions = len(unfilled)
+    proof.is_stranded = bool(rule.sources) and any(
+        all(each.waits_for.get(peer.region) == NOT_WHOLE for peer in rule.sources)
+        for each in unfilled
+    )
     if is_covered and not proof.is_stale:
         proof.complete_us = min(each.repairs.complete_us for each in reports)
         proof.is_filled = all(each.repairs.is_filled for each in reports)
@@ -113,11 +119,11 @@ def _add_deletions(proof: Proof, replies: Sequence[StatsReply]) -> None:
     proof.is_forgotten_unknown = any(each.forgotten_us is None for each in figures)
 
 
-def _backlog(region: str, replies: Sequence[StatsReply]) -> Proof.Backlog:
+def _backlog(region: str, replies: Sequence[StatsReply], now_us: int) -> Proof.Backlog:
     times = (
-        oldest_us
+        sending.since_us(oldest_us, now_us)
         for reply in replies
-        for sent, oldest_us in zip(reply.sent, reply.unsent, strict=True)
+        for sent, sending, oldest_us in zip(reply.sent, reply.sending, reply.unsent, strict=True)
         if sent.region == region and oldest_us
     )
     return Proof.Backlog(region=region, oldest_us=min(times, default=0))
@@ -130,9 +136,12 @@ def _source(
     done, is_running, began = 0.0, False, []
     for report in reports:
         pulled = report.repairs.pulled_from(peer)
-        is_current = pulled.last.epoch == report.epoch == epoch
+        waits_for = report.waits_for.get(peer.region, "")
+        is_refused = waits_for == OLD_ITEMS and report.epoch == epoch
+        is_current = pulled.last.epoch == report.epoch == epoch and not is_refused
         source.is_current &= is_current
-        source.waits_for = source.waits_for or report.waits_for.get(peer.region, "")
+        source.is_refused |= is_refused
+        source.waits_for = waits_for if is_refused else source.waits_for or waits_for
         began.append(pulled.last.began_us)
         if pulled.running is not None:
             is_running = True

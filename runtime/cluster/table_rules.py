@@ -5,7 +5,12 @@ from dataclasses import replace
 import msgspec
 
 from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
+from datamodel.catalog.global_tables.repairs import (
+    admitted_regions,
+    epoch_of,
+    horizon_us,
+    loss_accepted_ms,
+)
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -113,8 +118,12 @@ def _stream_rule(table: TableDescription) -> StreamRule | None:
 
 
 def _replication_rule(table: TableDescription) -> RegionRule | None:
+    """Return the rule of a table with a global id, even without a peer: a later one needs its deletions."""
     replication = table.replication
-    if replication is None or not replication.peers:
+    if replication is None:
+        return None
+    own = members_of(replication).get(replication.region)
+    if not replication.peers and (own is None or own.has_ended):
         return None
     number = region_number(replication.region)
     return RegionRule(number, replication.peers, repair=repair_rule(table))
@@ -140,6 +149,8 @@ def repair_rule(table: TableDescription) -> RepairRule | None:
         horizon_us(replication),
         table.created_ms * 1000,
         any(each.state is State.FILLING for each in members.values()),
+        admitted_regions(replication),
+        loss_accepted_ms(replication),
     )
 
 

@@ -22,7 +22,7 @@ from proto.wire.feed_messages import (
     TableRules,
 )
 from proto.wire.region_messages import COPY_DONE, RepairRule, Repairs, SentTo
-from storagenode.feed.repair_state import under_rule
+from storagenode.feed.repair_state import first_repairs, under_rule
 
 HIDDEN_RUNS_MAX: Final = 256
 """How many runs of records that streams do not show are remembered. A trigger takes older ones for changes."""
@@ -83,8 +83,15 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return None if self.rules is None else _repair_rule(self.rules)
 
     @property
+    def is_global(self) -> bool:
+        """Whether the table has a global id. Its deletions are then remembered, with or without other replicas."""
+        return self.rules is not None and self.rules.replication is not None
+
+    @property
     def fence(self) -> Fence:
-        """What the partition refuses."""
+        """What the partition refuses. Other regions' writes pass the fence of one that awaits its items."""
+        if self.repairs.awaits_items:
+            return HIDDEN
         return NO_FENCE if self.rules is None else self.rules.fence
 
     @property
@@ -373,7 +380,9 @@ def first_state(rules: TableRules, opened_ms: int) -> FeedState:
         ],
         archived=Archived(rules.archive) if rules.archive else None,
         forgotten_us=0,
-        repairs=Repairs(floor_us=0 if rules.replication is None else opened_ms * 1000),
+        repairs=Repairs()
+        if rules.replication is None
+        else first_repairs(rules.replication.repair, opened_ms * 1000),
     )
 
 

@@ -198,6 +198,7 @@ class Joining:
             encrypts=bool(self._node.cipher.node_head),
             can_convert=True,
             can_repair=presence.can_repair,
+            keeps_deletions=True,
         )
         self._spawn(self._stay_registered(connect, row, started_ms))
 

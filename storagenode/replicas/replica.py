@@ -290,7 +290,7 @@ class Replica:
         if entry.transactions is not None:
             self._round.mutations += self.transactions.change(entry.transactions, index, timestamp)
         recorded = 0
-        has_versions = bool(self.feed.sent)
+        has_versions = self.feed.is_global
         if has_versions:
             self._version = max(self._version, entry.version)
         for outcome in entry.outcomes:
@@ -349,8 +349,8 @@ class Replica:
 
     def _change_feed(self, change: FeedChange) -> None:
         before, self.feed = self.feed, changed(self.feed, change)
+        self.status.fence = self.feed.fence
         if change.rules is not None:
-            self.status.fence = self.feed.fence
             self.past_splits = still_fed(self.past_splits, self.feed)
         take_batches(self.sources, change.sources)
         self._round.mutations += forgetting_mutations(change.forgotten, self.tally)

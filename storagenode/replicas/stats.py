@@ -5,7 +5,7 @@ from typing import Protocol
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
-from proto.wire.region_messages import DeletionStats, RepairReport, Sending, SentTo
+from proto.wire.region_messages import BEHIND_MS, DeletionStats, RepairReport, Sending, SentTo
 from raft.group import GroupId
 from storagenode.engines.engine import View, feed_key
 from storagenode.feed.feed_state import FeedState
@@ -28,11 +28,16 @@ class Sender(Protocol):
     def latency_s(self) -> float:
         """How long changes took lately until the region had them."""
 
+    @property
+    def waited_s(self) -> float:
+        """How long the oldest change that the region lacks has waited, by the monotonic clock."""
+
 
 class Sends(Protocol):
     """The part of a replica that shows how far other regions are."""
 
     senders: dict[str, Sender]
+    feed_position: int
 
 
 class Measured(Sends, Protocol):
@@ -49,7 +54,6 @@ class Measured(Sends, Protocol):
     index_sizes: list[int]
     sources: dict[int, FeedBatch]
     feed: FeedState
-    feed_position: int
     tally: DeletionTally
     repair_waits: dict[str, str]
 
@@ -66,11 +70,8 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
     """
     unsent, sending = [], []
     for sent in of.feed.sent:
-        stand = stand_of(of, sent)
-        unsent.append(oldest_unsent(of.group_id, stand, view))
-        sender = of.senders.get(sent.region)
-        latency_s = 0.0 if sender is None else sender.latency_s
-        sending.append(Sending(of.feed_position - stand.position, int(latency_s * 1_000_000)))
+        unsent.append(oldest_unsent(of.group_id, stand_of(of, sent), view))
+        sending.append(sending_of(of, sent))
     epoch = b"" if (rule := of.feed.repair_rule) is None else rule.epoch
     return StatsReply(
         request_id,
@@ -84,7 +85,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         sending,
         of.indexed,
         RepairReport(of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits)),
-        deletions=_deletions(of.tally, of.feed) if of.feed.sent else None,
+        deletions=_deletions(of.tally, of.feed) if of.feed.is_global else None,
     )
 
 
@@ -99,6 +100,18 @@ def stand_of(of: Sends, sent: SentTo) -> SentTo:
     """Return how far a region is: as its sender knows, or else as the replicated state has it."""
     sender = of.senders.get(sent.region)
     return sent if sender is None or not sender.is_wanted else sender.stands
+
+
+def sending_of(of: Sends, sent: SentTo) -> Sending:
+    """Return what a region lacks. Changes that no sender has seen arrive count as late."""
+    sender = of.senders.get(sent.region)
+    return Sending(
+        of.feed_position - stand_of(of, sent).position,
+        0 if sender is None else int(sender.latency_s * 1_000_000),
+        waited_us=int(sender.waited_s * 1_000_000)
+        if sender is not None and sender.is_wanted
+        else BEHIND_MS * 1000,
+    )
 
 
 def oldest_unsent(group: GroupId, stand: SentTo, view: View) -> int:

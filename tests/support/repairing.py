@@ -11,6 +11,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import grpc
+from msgspec import structs
 
 from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.global_tables.repairs import with_horizon, with_repair_requested
@@ -29,7 +30,7 @@ from datamodel.items.key_encoding import (
     table_range,
 )
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
-from proto.replication_pb2 import PullRequest
+from proto.replication_pb2 import ApplyResponse, PullRequest
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import DELETE, PUT, Action, Stats, Write, Written
 from router.regions.pulls import answer_pull
@@ -117,6 +118,7 @@ class Way:
 
     async def Apply(self, request, **_):  # noqa: N802
         await asyncio.sleep(ROUND_TRIP_S)
+        response = ApplyResponse()
         there, keys = self.source, TableKeys(self.source.table.table_id)
         for each in request.versions:
             key, versions = keys.full(each.key), [(each.timestamp, each.region)]
@@ -125,8 +127,10 @@ class Way:
             )
             group = there.owner(key).group_id
             write = Write(0, group, b"", [action], cause=CAUSE_REGION, versions=versions)
-            if self.is_cut or not isinstance(there.answers(write)[-1], Written):
+            if self.is_cut or not isinstance(answer := there.answers(write)[-1], Written):
                 raise _failure(grpc.StatusCode.UNAVAILABLE)
+            response.has_refused |= bool(answer.reasons)
+        return response
 
     async def _carry(self, message):
         if self.is_cut:
@@ -155,13 +159,16 @@ class Region(Partitions):
         self.consumers.join(self.puller)
         self.configure(table)
         for start, end in itertools.pairwise(partition_bounds(table.table_id, partitions)):
-            self.begin_empty(start, end)
+            self.begin_empty(start, end, awaits_items=False)
 
     def spawn(self, work):
         self.tasks.append(asyncio.ensure_future(work))
 
-    def begin_empty(self, start, end):
+    def begin_empty(self, start, end, *, awaits_items=True):
+        """Open a partition. Without `awaits_items` it serves, as one from before the table had replicas."""
         feed = first_state(table_rules(self.table), self.wall // 1000)
+        if not awaits_items:
+            feed = structs.replace(feed, repairs=structs.replace(feed.repairs, awaits_items=False))
         state = ReplicaState(STATE_VERSION, self.table.table_id, start, end, 1, False, feed=feed)
         self.lead(next(self.groups), state)
         self.publish()

@@ -18,6 +18,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.repairs import (
+    WAIVED_FROM,
     epoch_of,
     horizon_us,
     with_horizon,
@@ -36,8 +37,6 @@ MARGIN_US: Final = 600_000_000
 """How far the horizon stays behind the proofs: the clocks of a region's nodes differ, and calls take time."""
 STEPS_PER_RETENTION: Final = 8
 """The horizon moves at most this often in a retention period. Each move costs a scan of the table's deletions."""
-WAIVED_FROM: Final = 0.5
-"""The share of their bound from which deletions are forgotten as soon as all members have them."""
 
 
 def provers(replication: Replication) -> list[str]:

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 import grpc
 
 from admin.control.reconcilers import Reconciler
+from admin.control.regions.verdicts import FILLING, STRANDED
 from admin.control.schedule import Schedule
 from datamodel.catalog.global_tables.members import Event, State
 from datamodel.catalog.global_tables.membership import (
@@ -24,7 +25,7 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
 )
 from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
-from datamodel.catalog.global_tables.repairs import with_repair_requested
+from datamodel.catalog.global_tables.repairs import with_loss_accepted, with_repair_requested
 from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.migrations.departures import with_departures
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
@@ -290,8 +291,12 @@ async def abandon_changes(
     return regions
 
 
-async def accept_loss(catalog: CatalogClient, table_name: str, now_ms: Callable[[], int]) -> bool:
+async def accept_loss(
+    catalog: CatalogClient, table_name: str, now_ms: Callable[[], int], state: str = ""
+) -> bool:
     """Let a stranded or stale replica serve the items that it has, and return whether it is a regional table now.
+
+    `state` is the verdict on it. Only that tells of a lost range of keys, because the catalog does not.
 
     Raises:
         RegionRefused: There is no such replica, or another one is left to fill it.
@@ -299,9 +304,12 @@ async def accept_loss(catalog: CatalogClient, table_name: str, now_ms: Callable[
     """
 
     def accept(table: TableDescription | None) -> tuple[TableDescription, bool]:
-        if table is None or not table.awaits_copy:
+        has_lost_keys = state in (STRANDED, FILLING)
+        if table is None or table.replication is None or not (table.awaits_copy or has_lost_keys):
             raise RegionRefused(f"there is no replica of {table_name!r} that refuses its clients")
         replication = replication_of(table)
+        if state == STRANDED and not table.awaits_copy:
+            return with_loss_accepted(table, now_ms()), False
         if not is_stranded(replication):
             raise RegionRefused(
                 f"{table_name} can still be filled from {', '.join(sources(replication))}: wait for that, or "

@@ -95,6 +95,10 @@ class RepairRequests(Reconciler):
             proof = await read_proof(self._client, view, table, now_ms * 1000)
             if proof.skipped_us:
                 cause = f"skipped:{proof.skipped_us}"
+            elif not (table.replication.peers or table.awaits_copy or proof.is_current):
+                cause = (
+                    "alone"  # the previous release gave such a table no rule, so it needs new ones
+                )
             else:
                 current = [each.region for each in proof.sources if each.is_current]
                 cause = silence_cause(view.settings, table.replication, current, now_ms)

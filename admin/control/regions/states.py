@@ -123,7 +123,8 @@ def _add(
             found.pending_changes += sending.pending
             found.latency_us = max(found.latency_us, sending.latency_us)
             if oldest:
-                found.behind_ms = max(found.behind_ms, max(0, now_us - oldest) // 1000)
+                waited_us = now_us - sending.since_us(oldest, now_us)
+                found.behind_ms = max(found.behind_ms, waited_us // 1000)
             is_reported = True
             state.copying_partitions += is_pulling
     if is_reported and verdict.state not in OUT_OF_SERVICE:

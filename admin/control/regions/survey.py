@@ -20,6 +20,7 @@ from admin.control.regions.verdicts import (
     judge,
     judged_members,
 )
+from datamodel.catalog.global_tables.repairs import with_old_items_admitted, with_repair_requested
 from datamodel.catalog.global_tables.watching import disagreements
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.admin_pb2 import ReplicaVerdict
@@ -92,6 +93,16 @@ class ReplicaSurvey:
             verdicts += judge(table.name, replication, answers[table.name], ages)
         return verdicts
 
+    async def own_state(self, table_name: str) -> str:
+        """Return the state of this region's replica of a table that serves clients; else an empty text."""
+        table = self._catalog.view.tables.get(table_name)
+        if table is None or table.replication is None or table.awaits_copy:
+            return ""
+        region = table.replication.region
+        answers = {region: await self._proof(region, table)}
+        verdicts = judge(table_name, table.replication, answers, {})
+        return next(each.state for each in verdicts if each.region == region)
+
     async def _proof(self, region: str, table: TableDescription) -> Proof | str:
         assert table.replication is not None, "it is a global table"
         if region == table.replication.region:
@@ -108,10 +119,13 @@ class ReplicaSurvey:
         except NotYet as error:
             return str(error)
 
-    async def repair(self, table_name: str) -> AsyncIterator[list[ReplicaVerdict]]:
+    async def repair(
+        self, table_name: str, *, admits_old_items: bool = False
+    ) -> AsyncIterator[list[ReplicaVerdict]]:
         """Request a repair of a table in all its regions, and yield the verdicts until waiting is of no more use.
 
-        The request begins a new epoch, so no earlier proof counts.
+        The request begins a new epoch, so no earlier proof counts. With `admits_old_items`, the other replicas
+        take all of this region's items, even those that they may have deleted.
 
         Raises:
             RegionRefused: The table has no replicas, or this cluster is a copy that stands apart.
@@ -124,7 +138,8 @@ class ReplicaSurvey:
         if table is not None and table.replication is not None:
             now_ms = int(self._wall_clock() * 1000)
             cause = f"command:{now_ms}:{table.version}"
-            await request_repair(self._catalog, table_name, cause, now_ms)
+            change = with_old_items_admitted if admits_old_items else with_repair_requested
+            await request_repair(self._catalog, table_name, cause, now_ms, change)
             while verdicts := await self.verdicts(table_name):
                 yield verdicts
                 if _is_final(verdicts):
@@ -135,6 +150,6 @@ class ReplicaSurvey:
 
 def _is_final(verdicts: Sequence[ReplicaVerdict]) -> bool:
     """Return whether every replica is proven that can be without an operator."""
-    if any(each.state in (LOCKED, STRANDED) for each in verdicts):
+    if any(each.state in (LOCKED, STRANDED) or each.is_refused for each in verdicts):
         return True  # then none can
     return all(each.is_proven or each.state in (FAILED, STALE) for each in verdicts)

@@ -4,6 +4,8 @@ The commands, the console and the metrics all show these verdicts. A replica is 
 answers, all know the same settings and members, none has a reason for a repair that it has yet to request, and the
 replica has ended a repair from every source in the present epoch. Whatever was written since that repair began has
 then arrived, or is in a member's backlog. Silence proves nothing: a member that does not answer may hold any write.
+
+Once deletions are forgotten, a replica can also have too much. So the others must also have pulled from it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,10 +13,12 @@ from typing import Final, TypeAlias
 
 from datamodel.catalog.global_tables.locked_replicas import lock_in
 from datamodel.catalog.global_tables.members import Member, State, members_of
+from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.regions import Replication
 from datamodel.plurals import counted
 from proto.admin_pb2 import ReplicaVerdict
 from proto.replication_pb2 import Proof
+from proto.wire.region_messages import BEHIND_MS
 
 # The values of `ReplicaVerdict.state`. Scripts and alerts compare them, and the manual explains each.
 FAILED: Final = "failed"
@@ -33,9 +37,6 @@ OUT_OF_SERVICE: Final = (FAILED, STALE, STRANDED)
 WORST_FIRST: Final = (
     *OUT_OF_SERVICE, LOCKED, UNPROVEN, FILLING, LEAVING, REPAIRING, BEHIND, UP_TO_DATE
 )  # fmt: skip
-
-BEHIND_MS: Final = 1000
-"""The age of the oldest unsent change from which a replica is behind. Some changes are always under way."""
 
 Answers: TypeAlias = Mapping[str, Proof | str]
 """By region, its proof, or why it gave none. This region's own is among them."""
@@ -80,6 +81,7 @@ def judge(
             has_everything=state == UP_TO_DATE and not lags_ms,
             behind_ms=max(lags_ms.values(), default=0),
             disagreed_ms=disagreed_ms.get(region, 0),
+            is_refused=bool(evidence.refusers(region)),
         )
         if (proof := evidence.proofs.get(region)) is not None:
             _add_figures(verdict, proof)
@@ -129,16 +131,26 @@ class _Evidence:
             return STALE, "it may hold items that the others have deleted and forgotten"
         if is_unfilled and not self._sources.keys() - {region}:
             return STRANDED, "it is not whole, and no replica is left to fill it"
+        if proof.is_stranded and not is_unfilled:
+            return STRANDED, "it has lost a range of keys, and no other replica is whole"
         if lock := lock_in(self._replication, region):
             return LOCKED, lock.refusal
         if max(states) >= State.DROPPED:
             return LEAVING, ""
         if is_unfilled:
             return FILLING, _hindrance(proof) or next(self._doubts(region), "")
+        if proof.unfilled_partitions:
+            empty = counted(proof.unfilled_partitions, "partition refuses", "partitions refuse")
+            return FILLING, "; ".join(filter(None, (f"{empty} clients", _hindrance(proof))))
         return None
 
     def by_proof(self, region: str) -> tuple[str, str]:
         """Return the state and reason of a replica that serves clients."""
+        if refusers := self.refusers(region):
+            return (
+                UNPROVEN,
+                f"it has items that {', '.join(refusers)} may have deleted and forgotten",
+            )
         for each in (region, self._replication.region, *self._writers):
             if doubt := next(self._doubts(each), ""):
                 return UNPROVEN, doubt
@@ -147,9 +159,29 @@ class _Evidence:
         needed = {(name, each.replica_id) for name, each in self._sources.items() if name != region}
         if not proof.is_current or not needed <= pulled:
             return REPAIRING, _hindrance(proof)
+        if horizon_us(self._replication) and (others := self._yet_to_pull(region)):
+            return REPAIRING, f"{', '.join(others)} has yet to compare its items"
         if late := [name for name, lag_ms in self.lags_ms(region).items() if lag_ms >= BEHIND_MS]:
             return BEHIND, f"it lacks changes from {', '.join(late)}"
         return UP_TO_DATE, _hindrance(proof)
+
+    def refusers(self, region: str) -> list[str]:
+        """Return the members whose repair has stopped at an old item of a region."""
+        return [
+            name
+            for name, proof in sorted(self.proofs.items())
+            if any(each.region == region and each.is_refused for each in proof.sources)
+        ]
+
+    def _yet_to_pull(self, region: str) -> list[str]:
+        """Return the serving members that have ended no repair from a region in this epoch."""
+        return [
+            name
+            for name, member in self._sources.items()
+            if name != region
+            and member.state is not State.LEAVING
+            and not any(e.region == region and e.is_current for e in self.proofs[name].sources)
+        ]
 
     def lags_ms(self, region: str) -> dict[str, int]:
         """Return the age of the oldest change that each member has yet to send to a region, by its own clock."""

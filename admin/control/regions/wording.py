@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 
-from admin.control.regions.verdicts import BEHIND_MS, FILLING, REPAIRING, UNPROVEN, WORST_FIRST
+from admin.control.regions.verdicts import FILLING, REPAIRING, UNPROVEN, WORST_FIRST
 from datamodel.advice.findings import duration
 from proto.admin_pb2 import ReplicaVerdict
+from proto.wire.region_messages import BEHIND_MS
 
 
 def worst_first(verdicts: Iterable[ReplicaVerdict]) -> list[ReplicaVerdict]:

@@ -30,13 +30,11 @@ class Answer(NamedTuple):
     Attributes:
         members: By region; empty if it cannot say yet.
         status: Of its replica, as its clients see it; empty if it has none.
-        horizon_us: Up to which deletions may be forgotten.
         failure: Why it has said nothing.
     """
 
     members: Mapping[str, Member]
     status: str
-    horizon_us: int = 0
     failure: NotYet | None = None
 
 
@@ -68,7 +66,7 @@ class Exchanges:
             found = await self._catalog.fetch_table(table.name)
             if not (found and found.replication and found.replication.global_id == global_id):
                 return [], None
-            changed = heard(adopted(found), region, answer.members, answer.horizon_us)
+            changed = heard(adopted(found), region, answer.members)
             now_ms = int(self._wall_clock() * 1000)
             return member_writes(self._catalog.view, found, changed, now_ms), None
 
@@ -100,7 +98,7 @@ class Exchanges:
         request = ExchangeRequest(description=description, **self._peers.caller(region))
         answer = await self._peers.call(region, "Exchange", request, TIMEOUT_S)
         members = msgspec.json.decode(answer.members, type=dict[str, Member])
-        return Answer(members, answer.table_status, answer.horizon_us)
+        return Answer(members, answer.table_status)
 
     async def prove(self, table: TableDescription, region: str) -> Proof:
         """Return the proof of a replica, which may be this region's. Raises `NotYet` if it gives none."""

@@ -417,9 +417,15 @@ class PartitionLifecycle:
                 raise Waits("a partition was split")
 
     async def _tell(self, table: TableDescription, partitions: Sequence[PartitionRow]) -> None:
+        wanted = table_rules(table)
+        if wanted.replication is not None and not wanted.replication.peers:
+            # Under this rule a node of the previous release would apply a deletion otherwise than today's.
+            for node in self._catalog.view.current_nodes():
+                if not node.keeps_deletions:
+                    raise Waits(f"storage node {node.name} must be upgraded first")
         statuses = await self._statuses(partitions, [p.group for p in partitions])
         known = leading_nodes(statuses)
-        rules = encode_rules(table_rules(table))
+        rules = encode_rules(wanted)
 
         async def tell(partition: PartitionRow) -> str:
             leader = known.get(partition.group)

@@ -152,35 +152,14 @@ def first_replication(theirs: Replication, region: str) -> Replication:
     return with_entries(ours, {region: own})
 
 
-def heard(
-    table: TableDescription, region: str, news: Mapping[str, Member], their_horizon_us: int = 0
-) -> TableDescription:
+def heard(table: TableDescription, region: str, news: Mapping[str, Member]) -> TableDescription:
     """Return a table with what another region knows of the members; itself if that is no news."""
     known = replication_of(table)
     if is_outsider(known, region, news):
         return table
     if known.region in news:
         news = {**news, known.region: _answer(table, own_member(known), news[known.region])}
-    changed = with_members(table, news)
-    if own_member(replication_of(changed)).has_ended:
-        return changed
-    if _has_missed_a_member(known, news, max(their_horizon_us, horizon_us(known))):
-        return with_event(changed, known.region, Event.FOUND_STALE)
-    return changed
-
-
-def _has_missed_a_member(known: Replication, news: Mapping[str, Member], upto_us: int) -> bool:
-    """Return whether the news name a replica that is older than the horizon, and yet unknown here.
-
-    This region is then a copy from before the horizon. Its partitions may not know that, because copies that were
-    restored together prove one another complete.
-    """
-    ids = {name: each.replica_id for name, each in members_of(known).items()}
-    return any(
-        ids.get(name, 0) < each.replica_id < upto_us // 1000
-        for name, each in news.items()
-        if name != known.region and each.incarnation and each.can_repair and not each.has_ended
-    )
+    return with_members(table, news)
 
 
 def is_outsider(replication: Replication, region: str, news: Mapping[str, Member]) -> bool:

@@ -2,6 +2,8 @@
 
     repair@<region>   that region's latest request for a repair, with its cause
     horizon           the time up to which deletions may be forgotten
+    admit@<region>    the epoch in which the others take that region's items, however old they are
+    loss@<region>     when an operator last let that region's unfilled partitions serve
 
 A request only makes a repair come sooner. Repairs also run on a schedule, so a missed request does no lasting harm.
 """
@@ -21,6 +23,11 @@ from datamodel.catalog.tables.table_descriptions import TableDescription
 _REQUEST: Final = "repair@"
 _HANDOVER: Final = ":leaving"
 _HORIZON: Final = "horizon"
+_ADMIT: Final = "admit@"
+_LOSS: Final = "loss@"
+
+WAIVED_FROM: Final = 0.5
+"""The share of their bound from which deletions are forgotten as soon as all members have them."""
 
 
 def can_all_repair(nodes: Collection[NodeRow]) -> bool:
@@ -49,6 +56,37 @@ def with_repair_requested(table: TableDescription, cause: str, now_ms: int) -> T
         return table
     noted = with_settings(table, {_REQUEST + replication.region: json.dumps(cause)}, now_ms)
     return replace(noted, rules_version=table.rules_version + 1)
+
+
+def with_old_items_admitted(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
+    """Return the table, in the same version, in a new epoch whose repair takes all of this region's items.
+
+    The next epoch ends that. So it does not reach a copy that is restored later.
+    """
+    requested = with_repair_requested(table, cause, now_ms)
+    if requested is table or (replication := requested.replication) is None:
+        return table
+    epoch = json.dumps(epoch_of(replication).hex())
+    return with_settings(requested, {_ADMIT + replication.region: epoch}, now_ms)
+
+
+def admitted_regions(replication: Replication) -> list[str]:
+    """Return the regions whose items are taken at any age in the present epoch."""
+    epoch = epoch_of(replication).hex()
+    return [name for name in replication.peers if replication.setting(_ADMIT + name) == epoch]
+
+
+def with_loss_accepted(table: TableDescription, now_ms: int) -> TableDescription:
+    """Return the table, in the same version, with the rules under which its unfilled partitions serve."""
+    assert table.replication is not None, "it is a replica"
+    accepted_ms = max(now_ms, loss_accepted_ms(table.replication) + 1)
+    noted = with_settings(table, {_LOSS + table.replication.region: str(accepted_ms)}, now_ms)
+    return with_repair_requested(noted, f"loss accepted:{accepted_ms}", now_ms)
+
+
+def loss_accepted_ms(replication: Replication) -> int:
+    """Return when this region's unfilled partitions were last told to serve; 0: never."""
+    return int(replication.setting(_LOSS + replication.region) or 0)
 
 
 def with_handover_requested(table: TableDescription, cause: str, now_ms: int) -> TableDescription:

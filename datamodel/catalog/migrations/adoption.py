@@ -148,4 +148,4 @@ def with_their_members(table: TableDescription, theirs: Replication) -> TableDes
     news[theirs.region] = max(
         news[theirs.region], members_of(known)[theirs.region], key=lambda each: each.rank
     )
-    return heard(table, theirs.region, news, horizon_us(theirs))
+    return heard(table, theirs.region, news)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
-from proto.wire.feed_messages import FeedBatch, LocalIndexRule
+from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, LocalIndexRule
 from proto.wire.messages import CHECK, DELETE, Action, ActionResult, Reason, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
@@ -157,10 +157,10 @@ class Evaluator:
         return self._evaluate_load(actions, rules) if feed.is_loading else NOT_LOADING
 
     def _passes_fence(self, request: Write, kind: WriteKind) -> bool:
-        """Whether a write is a load, or a step that a transaction needs in order to end."""
+        """Whether a write fills the partition, or is a step that a transaction needs in order to end."""
         if request.step is not None:
             return self._transactions.passes_fence(request, request.step)
-        return kind.fills_table
+        return kind.fills_table or (request.cause == CAUSE_REGION and self._feed.awaits_items)
 
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
         """Evaluate the part of a JOINT that lies in a partition other than its anchor. Raises as `evaluate`."""

@@ -82,6 +82,7 @@ class LeaderFeed(EntryPart):
         is_archived: Whether changes go to the object store.
         is_loading: Whether a job may fill the partition.
         is_fenced: Whether the partition begins nothing new but loads.
+        awaits_items: Whether it is fenced because other regions have yet to fill it.
     """
 
     def __init__(
@@ -103,6 +104,7 @@ class LeaderFeed(EntryPart):
         self.recorder: Recorder | None = None
         self.indexed = owner.feed.trimmed
         self.is_closing = self.is_archived = self.is_loading = self.is_fenced = False
+        self.awaits_items = False
         self._owner = owner
         self._ask = ask
         self._backlog_max = backlog_max
@@ -181,7 +183,7 @@ class LeaderFeed(EntryPart):
             if made is not None:
                 change = merged(change, made)
                 before, self._state = self._state, changed(self._state, made)
-                if before.needs_undo != self._state.needs_undo:
+                if (before.needs_undo, before.fence) != (self._state.needs_undo, self._state.fence):
                     self._follow(self._state)
         expiries: list[Expiry] = []
         for page in pages:
@@ -260,12 +262,12 @@ class LeaderFeed(EntryPart):
         self._state = state
         self.is_closing = state.rules is not None and state.rules.is_closing
         self.is_loading = state.rules is not None and state.rules.is_loading
-        self.is_fenced = bool(state.fence)
+        self.is_fenced, self.awaits_items = bool(state.fence), state.repairs.awaits_items
         self.is_archived = state.archived is not None
         self.recorder = None
         if self.keeps_all or state.rules is not None:
             rules = None if self.keeps_all else state.rules
             images = None if rules is None else self._images(rules)
-            is_full = self._owner.tally.is_full if state.sent else None
+            is_full = self._owner.tally.is_full if state.is_global else None
             recorder = Recorder(rules, images, has_undo=state.needs_undo, refuses_deletions=is_full)
             self.recorder = None if recorder.is_idle else recorder

@@ -3,8 +3,8 @@
 A version from elsewhere is applied if it is newer than the item's. The result does not depend on when it comes, or
 how often. An expiry is applied in the same way, with the version just above the one that expired.
 
-An item from before the horizon may be one whose deletion is forgotten, and an old feed can still have it. So it is
-taken only from a repair, whose source has the item now.
+An item from before the horizon, under a key that has none here, may be one whose deletion is forgotten. It is
+refused, whoever sends it (`repair_state.doubted_upto_us`). No version is dropped in silence.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -12,11 +12,12 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.link import Link
-from proto.wire.messages import DELETE, Refused, Write
-from proto.wire.region_messages import Version
+from proto.wire.messages import DELETE, Reason, Refused, Write
+from proto.wire.region_messages import TOO_OLD, Version
 from storagenode.engines.engine import DELETED, View
 from storagenode.feed.feed_state import FeedChange, FeedState, merged
 from storagenode.feed.recording import Recorder
+from storagenode.feed.repair_state import doubted_upto_us
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
@@ -28,8 +29,6 @@ AHEAD_MAX_US: Final = 60_000_000
 
 Later ones are refused for now: one region with a wrong clock would drag the clocks of all others along.
 """
-BEHIND_MAX_US: Final = 600_000_000
-"""How far a pushed item's time stamp may lie before the time up to which its partition is complete."""
 FORGOTTEN_MAX: Final = 1_000
 """Maximum deletions that one log entry forgets."""
 
@@ -41,13 +40,20 @@ WRONG_CLOCK: Final = (
 )
 CLOCK_AHEAD: Final = "ClockAheadException"
 """The error for a version beyond `AHEAD_MAX_US`; no client ever sees it."""
+_TOO_OLD: Final = Reason(TOO_OLD)
 
 Overlay: TypeAlias = dict[bytes, tuple[Stored | None, int]]
 """Items as the proposals in flight leave them, each with the number of the last proposal that changed it."""
 
 
 class PulledWrite(Write, frozen=True):
-    """Versions that the leader's own repair has pulled. No horizon applies to them, and no link carries this."""
+    """Versions that the leader's own repair has pulled. No link carries this.
+
+    Attributes:
+        is_admitted: Whether an operator has said that its items are wanted, however old they are.
+    """
+
+    is_admitted: bool = False
 
 
 class Owner(Protocol):
@@ -112,7 +118,7 @@ class LeaderVersions(EntryPart):
         locked: Collection[bytes],
     ) -> tuple[Effect | Refusal, int]:
         """Decide what a write does that was done in another region: all that is newer than what is here. Items of
-        undecided transactions wait: the answer has reasons then.
+        undecided transactions wait, and those that are too old are refused: the answer has reasons then.
 
         Args:
             request: The write; no two of its actions are for one item.
@@ -130,16 +136,22 @@ class LeaderVersions(EntryPart):
             return NO_REPLICAS, 0
         actions, versions, rests_on = [], [], 0
         reasons = []
-        ignored_us = 0 if isinstance(request, PulledWrite) else ignored_upto_us(self._owner.feed)
+        doubted_us = _doubted_upto_us(self._owner.feed, request)
         for action, version in zip(request.actions, request.versions or (), strict=True):
             # Every replica would fail on an entry that does not fit into a record's header.
             assert version[0] >= 0 and 0 <= version[1] < 1 << 16, version  # noqa: PT018
             known, number = self._known(action.key, region, proposed)
             rests_on = max(rests_on, number)
-            is_newer = version > known and (version[0] > ignored_us or action.kind == DELETE)
-            waits = is_newer and action.key in locked
-            reasons.append(CONFLICT if waits else NO_FAILURE)
-            if is_newer and not waits:
+            if version <= known:
+                reasons.append(NO_FAILURE)
+            elif action.key in locked:
+                reasons.append(CONFLICT)
+            # An older deletion of the key proves nothing: it can have come again after a later one was forgotten.
+            elif version[0] <= doubted_us and action.kind != DELETE and read(action.key) is None:
+                # Probe: another region's item is refused for its age.
+                reasons.append(_TOO_OLD)
+            else:
+                reasons.append(NO_FAILURE)
                 actions.append(action)
                 versions.append((action.key, *version))
         effect: Effect | Refusal = Effect()
@@ -149,7 +161,7 @@ class LeaderVersions(EntryPart):
             effect.versions = versions
             # Record no change for an unchanged item: regions send each other only their own writes.
             effect.changes = [change for change in effect.changes if not change.is_same]
-            if CONFLICT in reasons:
+            if any(each is not NO_FAILURE for each in reasons):
                 effect.reasons = reasons
         return effect, rests_on
 
@@ -231,16 +243,12 @@ def horizon_of(feed: FeedState) -> int:
     return 0 if rule is None else rule.horizon_us
 
 
-def ignored_upto_us(feed: FeedState) -> int:
-    """Return the time stamp up to which a partition takes items only from its repairs.
-
-    That is the horizon. But a replica may have been filled by a source that had heard of a later horizon, so it
-    also ignores what its repairs must have covered.
-    """
+def _doubted_upto_us(feed: FeedState, request: Write) -> int:
     rule = feed.repair_rule
-    if rule is None:
+    if rule is None or (isinstance(request, PulledWrite) and request.is_admitted):
         return 0
-    return max(rule.horizon_us, feed.repairs.fresh_us(rule) - BEHIND_MAX_US)
+    is_pulled = isinstance(request, PulledWrite)
+    return doubted_upto_us(feed.repairs, rule, feed.forgotten_us or 0, is_pulled=is_pulled)
 
 
 def region_of(feed: FeedState) -> int:

@@ -52,6 +52,7 @@ ANSWER_S: Final = 0.7
 OWN_ROUNDS: Final = 1.5
 """Intervals without a request after which a partition makes a round by itself."""
 NO_STORE: Final = "its storage node has no --backup-store"
+UNFILLED: Final = "it waits for its items from another region"
 LOCKED: Final = "its storage node lacks the secret of the table's key"
 FOREIGN: Final = "the archive belongs to the cluster that this one is a copy of"
 
@@ -119,6 +120,8 @@ class Archiver:
             return
         archived = replica.feed.archived
         trouble = NO_STORE if self._dependencies is None else ""
+        if replica.feed.repairs.awaits_items:
+            trouble = trouble or UNFILLED
         if archived is not None and not archived.is_broken:
             trouble = trouble or FOREIGN
         link.send(ArchiveReport(request.id, replica.start, replica.end, archived, trouble=trouble))
@@ -130,6 +133,8 @@ class Archiver:
             return archive
         if dependencies is None or archived is None or archived.is_broken:
             return None
+        if replica.feed.repairs.awaits_items:
+            return None  # a backup must not take its empty range for the table's
         if not is_at_home(archived.folder, dependencies.cluster_id()):
             return None
         archive = self._archives[group] = _Archive(dependencies, replica, archived)

@@ -200,8 +200,8 @@ class Expirer:
         rules = replica.feed.rules
         if rules is None or rules.expiry_attribute is None or not replica.status.is_leading:
             return False
-        if rules.fence:
-            return False  # it would refuse the deletions; other rules bring it up again
+        if replica.feed.fence:
+            return False  # it would refuse the deletions; the end of the fence brings it up again
         deleted = self.deleted
         await self._prepare(replica, rules.expiry_attribute)
         if rules.replication is None:

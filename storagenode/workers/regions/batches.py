@@ -30,7 +30,8 @@ class RegionBatch:
         passed: Time stamp up to which every version is in it, or was sent before.
         size_bytes: About how large it is.
         oldest: Time stamp of the oldest change in it; 0 if it has none.
-        has_gap: Whether it lacks an expiry whose key a split has given to another partition.
+        has_gap: Whether the region has refused one of its items, or it lacks an expiry whose key a split has given
+            to another partition.
     """
 
     position: int

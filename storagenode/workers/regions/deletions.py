@@ -12,12 +12,14 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from typing import Final
 
+from datamodel.catalog.global_tables.repairs import WAIVED_FROM
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DELETED, Engine, deleted_range
-from storagenode.feed.feed_state import FeedState
+from storagenode.feed.feed_state import FeedChange, FeedState
+from storagenode.feed.repair_state import alone
 from storagenode.node import Node
 from storagenode.replicas.leading.versions import FORGOTTEN_MAX, horizon_of
 from storagenode.replicas.replica import Replica
@@ -43,7 +45,7 @@ def default_bytes_max(disk_bytes: int) -> int:
 
 def forgettable_us(feed: FeedState) -> int:
     """Return the time up to which a partition's deletions may go. A regional table needs none of them."""
-    return horizon_of(feed) if feed.sent else _ALL
+    return horizon_of(feed) if feed.is_global else _ALL
 
 
 def fullness_by_table(sizes: Mapping[int, int], bytes_max: int) -> dict[int, float]:
@@ -99,7 +101,7 @@ class DeletionKeeper:
     def weigh(self) -> None:
         """Tell the replicas of global tables how near their table is to the bound."""
         for replica in self._to_weigh.take():
-            if replica.feed.sent:
+            if replica.feed.is_global:
                 self._global[replica.group_id] = replica
             elif self._global.pop(replica.group_id, None):
                 replica.tally.fullness = 0.0
@@ -109,6 +111,8 @@ class DeletionKeeper:
         fullness = fullness_by_table(sizes, self._bytes_max)
         for replica in self._global.values():
             replica.tally.fullness = fullness[replica.table_id]
+            if replica.tally.fullness >= WAIVED_FROM and replica.status.is_leading:
+                _vouch_if_alone(replica)
         before, self._full = self._full, {table for table, each in fullness.items() if each >= 1}
         for table in sorted(self._full - before):
             extra = {"table_id": table, "size_bytes": sizes[table], "bytes_max": self._bytes_max}
@@ -173,6 +177,22 @@ class DeletionKeeper:
         with suppress(TimeoutError):
             async with asyncio.timeout(COMMIT_TIMEOUT_S):
                 await settled.wait()
+
+
+def _vouch_if_alone(replica: Replica) -> None:
+    """Let the horizon follow in a table without other members, where no repair would ever move it.
+
+    That waits until space is short: a restored copy that only seems to be alone would never be found stale.
+    """
+
+    def make(state: FeedState, _position: int, now_ms: int) -> FeedChange | None:
+        rule = state.repair_rule
+        return (
+            None if rule is None else FeedChange(repairs=alone(state.repairs, rule, now_ms * 1000))
+        )
+
+    if not replica.feed.sent:
+        replica.change_feed(make)
 
 
 def _can_forget(replica: Replica) -> bool:

@@ -16,7 +16,7 @@ from runtime.process.exposition import lazily
 from storagenode.engines.engine import View
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
-from storagenode.replicas.stats import oldest_unsent, stand_of
+from storagenode.replicas.stats import oldest_unsent, sending_of, stand_of
 
 LATENCY_BUCKETS_S: Final = (0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60, 600, 3600)
 _BOUNDS: Final = [*map(str, LATENCY_BUCKETS_S), "+Inf"]
@@ -110,7 +110,12 @@ class RegionCollector(Collector):
 
         def age_s(replica: Replica, stand: SentTo) -> float:
             oldest = oldest_unsent(replica.group_id, stand, self._engine)
-            return max(self._wall_clock() - oldest / 1_000_000, 0.0) if oldest else 0.0
+            now_us = int(self._wall_clock() * 1_000_000)
+            return (
+                (now_us - sending_of(replica, stand).since_us(oldest, now_us)) / 1e6
+                if oldest
+                else 0.0
+            )
 
         def is_copying(replica: Replica, stand: SentTo) -> float:
             rule = replica.feed.repair_rule

@@ -102,6 +102,7 @@ class RegionPuller:
         rule, group = replica.feed.repair_rule, replica.group_id
         if rule is None or self._seen.get(group) == (replica.leadership, rule):
             return
+        replica.repair_waits.clear()  # what held a pass up under other rules may have ended
         for peer in rule.sources:
             puller = self.pullers.get((group, peer))
             if puller is None or puller.rule is None:
@@ -138,7 +139,6 @@ class _Puller:
         self._stride = FIRST_STRIDE
         self._noted_at = -inf
         self._failed_under: RepairRule | None = None
-        replica.repair_waits.pop(peer.region, None)
 
     @property
     def rule(self) -> RepairRule | None:
@@ -147,9 +147,10 @@ class _Puller:
         rules, rule = replica.feed.rules, replica.feed.repair_rule
         if replica.leadership is not self._leadership or not replica.status.is_leading:
             return None
-        if rules is None or rules.is_closing or rule is None or self._peer not in rule.peers:
+        if rules is None or rule is None or self._peer not in rule.peers:
             return None
-        return rule
+        # A replica that leaves needs no more items, unless it must be whole to hand its writes over.
+        return None if rules.is_closing and not replica.feed.repairs.awaits_items else rule
 
     async def run(self) -> None:
         """Make passes until this replica leads no more, or the source is none any more."""
@@ -172,6 +173,8 @@ class _Puller:
         progress, node, group = self.progress, self._node, self._replica.group_id
         if not self._replica.feed.repairs.is_filled and self._is_following(rule):
             return FOLLOW_S
+        if self._peer.region not in rule.admitted and self._is_admitting(rule):
+            return FOLLOW_S
         if progress.running is not None or progress.last.epoch != rule.epoch:
             return 0.0
         wait_s = due_in_s(group, progress.ended_us, node.wall_micros(), node.interval_s)
@@ -187,6 +190,13 @@ class _Puller:
                 return True
         return False
 
+    def _is_admitting(self, rule: RepairRule) -> bool:
+        """Whether old items are still to come from an admitted source. From any other they would be refused."""
+        pulled = self._replica.feed.repairs.pulled_from
+        return any(
+            e.region in rule.admitted and pulled(e).last.epoch != rule.epoch for e in rule.sources
+        )
+
     async def _try_step(self) -> float:
         """Take the next step, and return the seconds to rest after it."""
         if (rule := self.rule) is None:
@@ -201,7 +211,7 @@ class _Puller:
         try:
             await self._advance(step, running)
         except Blocked as blocked:
-            return max(step.rest_s, self._failed(str(blocked)))
+            return max(step.rest_s, self._failed(str(blocked), rule))
         return step.rest_s
 
     async def _advance(self, step: Step, running: Pass) -> None:
@@ -230,12 +240,13 @@ class _Puller:
         await store(self._replica, lambda repairs, rule: with_progress(repairs, rule, progress))
         self.progress, self._noted_at = progress, self._now()
 
-    def _failed(self, reason: str) -> float:
-        """Record why a step has failed, and return the seconds until the next attempt."""
+    def _failed(self, reason: str, rule: RepairRule) -> float:
+        """Record why a step under a rule has failed, and return the seconds until the next attempt."""
         if self.rule is None:
             return 0.0
         region = self._peer.region
-        self._replica.repair_waits[region] = reason
+        if self.rule == rule:
+            self._replica.repair_waits[region] = reason
         self._stride = FIRST_STRIDE
         # After new rules the source often lacks only the same rules, so the attempts are quick again.
         self.failures = self.failures + 1 if self._failed_under == self.rule else 1

@@ -4,8 +4,9 @@ There is one `_Sender` for each partition and region. It sends one batch at a ti
 accepted. All senders to a region share a window of bytes (`window.py`).
 
 A region's progress is recorded periodically in the partition's replicated state. The next leader continues from
-there and resends some changes, which is harmless. A backlog that grows too long is dropped. Whatever is skipped is
-recorded in the log first, as `SentTo.skipped_us`, and the admin then requests a repair.
+there and resends some changes, which is harmless. A backlog that grows too long is dropped, and the receiver can
+refuse an item for its age. Whatever is skipped so is recorded in the log first, as `SentTo.skipped_us`, and the
+admin then requests a repair.
 """
 
 import asyncio
@@ -38,6 +39,7 @@ from storagenode.node import Node
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
+from storagenode.workers.regions.arrivals import Arrivals
 from storagenode.workers.regions.batches import (
     BYTES_MAX,
     RegionBatch,
@@ -236,6 +238,7 @@ class RegionSender:
                 self._senders[place] = sender
                 replica.senders[sent.region] = sender
                 self._spawn(sender.run())
+            sender.arrivals.arrived(replica.flushed_feed_position, self.now())
             sender.wake.set()
 
 
@@ -245,6 +248,7 @@ class _Sender:
     Attributes:
         stands: How far the region is, whether that is recorded in the log or not.
         latency_s: How long changes took lately until the region had them; 0: there were none.
+        arrivals: When the changes came that the region lacks.
     """
 
     def __init__(self, region_sender: RegionSender, replica: Replica, sent: SentTo) -> None:
@@ -256,6 +260,7 @@ class _Sender:
         self.stands = sent
         self.latency_s = 0.0
         self._noted_at = region_sender.now()
+        self.arrivals = Arrivals(sent.position, replica.flushed_feed_position, self._noted_at)
 
     async def run(self) -> None:
         """Send until this replica leads no more, or the region has no replica."""
@@ -278,6 +283,7 @@ class _Sender:
                 self._measure(batch.oldest)
             moved = replace(self.stands, position=batch.position, passed=batch.passed)
             has_moved, self.stands = moved != self.stands, moved
+            self.arrivals.delivered(moved.position)
             self.note(at_once=False)
             if not has_moved:
                 await self._rest()
@@ -292,6 +298,11 @@ class _Sender:
         self._region_sender.measures.observe(self.replica.table_id, self._region, latency_s)
         known = self.latency_s or latency_s
         self.latency_s = known + (latency_s - known) * LATENCY_WEIGHT
+
+    @property
+    def waited_s(self) -> float:
+        """How long the oldest change that the region lacks has waited."""
+        return self.arrivals.waited_s(self._region_sender.now())
 
     @property
     def is_wanted(self) -> bool:
@@ -377,7 +388,7 @@ class _Sender:
             )
             call, reason = window.begin(size), "cancelled"
             try:
-                reason = await self._try(piece, size)
+                reason = await self._try(batch, piece, size)
             finally:
                 window.end(call, 0 if reason else size)
             if not reason:
@@ -397,8 +408,10 @@ class _Sender:
             failures += 1
         return True
 
-    async def _try(self, versions: list[replication_pb2.ItemVersion], size_bytes: int) -> str:
-        """Send once; return the reason for a failure, or an empty string."""
+    async def _try(
+        self, batch: RegionBatch, versions: list[replication_pb2.ItemVersion], size_bytes: int
+    ) -> str:
+        """Send some of a batch's versions once; return the reason for a failure, or an empty string."""
         peers = self._region_sender.peers
         view = peers.access().view
         table = view.tables_by_id.get(self.replica.table_id)
@@ -421,9 +434,10 @@ class _Sender:
         request.replica_id, request.to_replica_id = own.replica_id, self.stands.replica_id
         timeout_s = min(SEND_TIMEOUT_S + size_bytes / SLOWEST_RATE_BYTES, TRANSIT_MAX_S)
         try:
-            await stub.Apply(request, timeout=timeout_s)
+            answer = await stub.Apply(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             return f"{error.code().name}: {error.details()}"
+        batch.has_gap |= answer.has_refused
         return ""
 
     def note(self, *, at_once: bool) -> None:

@@ -11,7 +11,7 @@ from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
 from proto.wire.link import Link
 from proto.wire.messages import Answer, Refused, WrongPartition
-from proto.wire.region_messages import AskRepair, RepairPage, RepairRule, Repairs
+from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage, RepairRule, Repairs
 from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import View
 from storagenode.replicas.failures import RequestFailures
@@ -113,6 +113,8 @@ def why_not_served(pull: PullRequest, rule: RepairRule, repairs: Repairs) -> str
     peers = {(each.region, each.replica_id) for each in rule.peers}
     if rule.replica_id != pull.source_id or (pull.region, pull.replica_id) not in peers:
         return _UNKNOWN
+    if repairs.awaits_items:
+        return NOT_WHOLE  # the puller would take its empty range for the table's
     # A restored side has an old horizon too, so the later one of the two counts.
     horizon_us = max(rule.horizon_us, pull.horizon_us)
     if repairs.fresh_us(rule) < horizon_us:

@@ -3,7 +3,8 @@
     1. Read the partition's own entries, and cut them into ranges.
     2. Send the ranges' digests. The source says which differ. If few do, cut those finer, and ask again.
     3. Send the keys and versions in those ranges. The source sends what it has that is newer.
-    4. Write that as another region's writes: each version is applied only if it is still the newer one.
+    4. Write that as another region's writes: each version is applied only if it is still the newer one. An item
+       that is refused for its age stops the pass.
 
 A step leaves nothing behind but the key at which the next one begins, so any leader can take the next one.
 """
@@ -23,7 +24,7 @@ from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailable, Write, Written
-from proto.wire.region_messages import PeerRule, RepairRule, Repairs
+from proto.wire.region_messages import OLD_ITEMS, TOO_OLD, PeerRule, RepairRule, Repairs
 from runtime.cluster.copies import APART_REASON
 from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import View
@@ -162,8 +163,7 @@ class Step:
         replica, rule = self._replica, self._replica.feed.repair_rule
         if replica.leadership is not self._leadership or not replica.status.is_leading:
             raise Blocked("the partition has another leader")
-        # Under a later horizon it may have forgotten the deletion of an item that is on its way here.
-        if rule is None or rule.horizon_us != self._rule.horizon_us or self._peer not in rule.peers:
+        if rule is None or self._peer not in rule.peers:
             raise Blocked("the partition has new rules")
         table = self._shared.peers.access().view.tables_by_id.get(replica.table_id)
         if table is not None and table.key_refusal:
@@ -242,7 +242,6 @@ class Step:
             raise Blocked("the source has answered for other keys")
         if response.versions:
             self._owe(self._shared.pace.after_copying(response.versions))
-            await self._lower_floor(response.fresh_us)
             await self._write(response.versions)
         return upto
 
@@ -283,10 +282,11 @@ class Step:
         self._shared.link_bytes += size + response.ByteSize()
         self.source_now_us = self.source_now_us or response.now_us
         self._owe(response.rest_s)
+        await self._lower_floor(response.fresh_us)
         return response
 
     async def _lower_floor(self, source_fresh_us: int) -> None:
-        """Store how old the source's items may be, before any of them."""
+        """Store how old the source's copy may be, before anything is concluded from it."""
         self._check()
         repairs = self._replica.feed.repairs
         if with_floor(repairs, self._rule, source_fresh_us) is not repairs:
@@ -296,6 +296,8 @@ class Step:
         match await self._try_write(versions):
             case Written(reasons=[]):
                 self._shared.pulled_items += len(versions)
+            case Written(reasons=reasons) if any(each.code == TOO_OLD for each in reasons):
+                raise Blocked(OLD_ITEMS)
             case Written():
                 raise Blocked("an undecided transaction holds an item")
             case Refused(code="ValidationException") if len(versions) > 1:
@@ -322,6 +324,7 @@ class Step:
             rules.local_indexes,
             CAUSE_REGION,
             versions=[(each.timestamp, each.region) for each in versions],
+            is_admitted=self._peer.region in self._rule.admitted and not self._is_scheduled,
         )
         answers: asyncio.Queue[Message] = asyncio.Queue()
         link = LocalLink(answers.put_nowait)

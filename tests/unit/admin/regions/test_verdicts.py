@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from admin.control.regions.verdicts import BEHIND_MS, judge
+from admin.control.regions.verdicts import judge
 from admin.control.regions.wording import show_proof, show_state
 from cli.operating.status import REPLICAS_SHOWN_MAX, render_status, render_verdicts
 from cli.regions.running import region_line
@@ -12,6 +12,7 @@ from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
 from proto import admin_pb2
 from proto.replication_pb2 import Proof
+from proto.wire.region_messages import BEHIND_MS
 
 IDS = {"a": 1, "b": 2, "c": 3}
 NOW_US = 1_000_000_000
@@ -162,3 +163,29 @@ def test_a_long_list_keeps_the_worst_replicas():
     lines = render_verdicts([*[fine] * REPLICAS_SHOWN_MAX, failed]).splitlines()
     assert "failed" in lines[1]
     assert lines[-1] == "and 1 more: --json has all"
+
+
+@pytest.mark.parametrize(("horizon", "state_of_b"), [("0", FINE), ("1000", "repairing")])
+def test_once_deletions_are_forgotten_the_others_must_have_pulled_from_a_replica(
+    horizon, state_of_b
+):
+    regions = Regions()
+    settings = (*regions.replication.settings, SharedSetting("horizon", horizon, 1, ""))
+    regions.replication = replace(regions.replication, settings=settings)
+    of_b = regions.answers["c"].sources[1]
+    of_b.is_current = False
+    assert regions.states() == [FINE, state_of_b, "repairing"]
+    of_b.is_refused = True
+    assert [each.is_refused for each in regions.verdicts()] == [False, True, False]
+    assert (
+        show_state(regions.verdicts()[1])
+        == "unproven: it has items that c may have deleted and forgotten"
+    )
+
+
+def test_a_replica_with_a_partition_that_began_empty_is_filling_or_stranded():
+    regions = Regions()
+    regions.answers["b"].unfilled_partitions = 1
+    assert regions.states()[1] == "filling"
+    regions.answers["b"].is_stranded = True
+    assert regions.states()[1] == "stranded"

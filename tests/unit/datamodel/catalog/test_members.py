@@ -154,12 +154,6 @@ def test_no_removal_lets_an_unfilled_replica_serve(removed, status):
     assert (is_stranded(before.replication), is_stranded(stored)) == (False, True)
 
 
-@pytest.mark.parametrize(("horizon_ms", "state"), [(5, ACTIVE), (6, STALE)])
-def test_a_copy_that_missed_a_member_from_before_the_horizon_is_stale(horizon_ms, state):
-    table = heard(row(ACTIVE, ACTIVE), "c", {"c": Member(5, ACTIVE, 1)}, horizon_ms * 1000)
-    assert (own_member(table.replication).state, table.awaits_copy) == (state, state == STALE)
-
-
 def test_only_its_own_proof_fills_a_replica_or_finds_it_stale():
     def decided(state, **proof):
         return next_step(row(state, ACTIVE), None, {"a": Report(is_proved=True, **proof)})

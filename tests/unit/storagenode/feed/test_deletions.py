@@ -8,12 +8,14 @@ from msgspec.structs import replace
 
 from datamodel.errors import Corruption
 from proto.wire.feed_messages import CAUSE_REGION
-from proto.wire.messages import Refused, Written
-from proto.wire.region_messages import AskVersions, PeerRule, RepairRule, Versions
+from proto.wire.messages import Refused, Write, Written
+from proto.wire.region_messages import TOO_OLD, AskVersions, PeerRule, RepairRule, Repairs, Versions
 from storagenode.attention.changes import Changes
 from storagenode.engines.engine import DELETED
+from storagenode.feed.feed_state import FeedChange
+from storagenode.feed.repair_state import PUSH_AGE_MAX_US
 from storagenode.replicas.deletion_tally import RECORD_BYTES
-from storagenode.replicas.leading.versions import BEHIND_MAX_US, PulledWrite
+from storagenode.replicas.leading.versions import PulledWrite
 from storagenode.replicas.log_entries import decode_entry, decode_state, encode_state
 from storagenode.replicas.stats import stats_reply
 from storagenode.replicas.versions import deleted_version, deletion_record, deletion_stored_us
@@ -160,8 +162,8 @@ def test_deletions_during_a_scan_are_counted_once():
     assert stats.count == len(member.deletions()) > 14
 
 
-@pytest.mark.parametrize("rule", [{"horizon_us": 500}, {"created_us": 500 + BEHIND_MAX_US}])
-def test_an_old_item_comes_only_by_a_repair_and_an_old_deletion_by_any_way(rule):
+@pytest.mark.parametrize("rule", [{"horizon_us": 500}, {"created_us": 500 + PUSH_AGE_MAX_US}])
+def test_until_it_is_whole_an_old_item_comes_only_by_a_repair_and_an_old_deletion_by_any_way(rule):
     member = Member()
     member.set_rule(**rule)
     member.receive([(put("a", 1), (500, 9)), (put("b", 1), (501, 9))])
@@ -173,6 +175,62 @@ def test_an_old_item_comes_only_by_a_repair_and_an_old_deletion_by_any_way(rule)
     assert value(member, "a") == 1
     member.receive([(delete("a"), (500, 10))])
     assert value(member, "a") is None
+
+
+def whole(horizon_us):
+    member = Member()
+    member.set_rule(horizon_us=horizon_us)
+    repairs = Repairs(complete_us=500 + 2 * PUSH_AGE_MAX_US)
+    member.replica.change_feed(lambda *_: FeedChange(repairs=repairs))
+    member.step()
+    return member
+
+
+def reasons(member, kind, *versions):
+    actions, versions = map(list, zip(*versions, strict=True))
+    member.link.take()
+    member.replica.on_write(
+        member.link, kind(1, 7, b"", actions, cause=CAUSE_REGION, versions=versions)
+    )
+    member.step()
+    return [each.code for each in member.link.take()[-1].reasons]
+
+
+@pytest.mark.parametrize("kind", [Write, PulledWrite])
+def test_a_whole_partition_refuses_an_item_up_to_the_horizon_unless_it_has_one(kind):
+    member = whole(100)
+    assert reasons(member, kind, (put("a", 1), (101, 9))) == []
+    member.set_rule(horizon_us=500)
+    versions = (put("a", 2), (500, 9)), (put("b", 1), (500, 9)), (put("c", 1), (501, 9))
+    assert reasons(member, kind, *versions) == ["None", TOO_OLD, "None"]
+    assert [value(member, each) for each in "abc"] == [2, None, 1]
+    # An old feed can bring an early deletion again, after a later one is forgotten.
+    assert reasons(member, kind, (delete("b"), (400, 9))) == []
+    assert reasons(member, kind, (put("b", 1), (500, 9))) == [TOO_OLD]
+    assert reasons(member, kind, (put("b", 1), (399, 9))) == [], "it has lost to a newer version"
+
+
+def test_what_it_has_forgotten_counts_though_the_catalog_has_lost_the_horizon():
+    member = whole(0)
+    member.remove("a")
+    deleted_us = member.replica.timestamp
+    member.set_rule(horizon_us=deleted_us)
+    assert member.look().count == 0
+    member.set_rule(horizon_us=0)
+    assert reasons(member, Write, (put("a", 1), (deleted_us - 1, 9))) == [TOO_OLD]
+
+
+@pytest.mark.parametrize(("bytes_max", "vouches"), [(4 * SIZE, True), (4 * SIZE + 1, False)])
+def test_without_a_peer_it_keeps_deletions_and_lets_the_horizon_follow_when_space_is_short(
+    bytes_max, vouches
+):
+    member = Member(bytes_max)
+    rule = member.replica.feed.rules.replication
+    member.configure(replace(rule, peers=[], repair=replace(RULE, peers=[])))
+    member.remove("ab")
+    assert member.look().count == 2
+    member.step()
+    assert bool(member.replica.feed.repairs.complete_us) == vouches
 
 
 @pytest.mark.parametrize(("bytes_max", "answer"), [(3 * SIZE, Refused), (3 * SIZE + 1, Written)])

@@ -6,11 +6,12 @@ import pytest
 from msgspec import msgpack, structs
 
 from datamodel.catalog.global_tables.members import Member, State
+from datamodel.catalog.global_tables.repairs import with_loss_accepted, with_old_items_admitted
 from datamodel.catalog.tables.encryption import Encryption
 from datamodel.items.local_indexes import LocalIndex
 from proto.replication_pb2 import PullRequest
-from proto.wire.messages import Stats, Unavailable, Write
-from proto.wire.region_messages import Repairs
+from proto.wire.messages import Get, Stats, Unavailable, Value, Write, Written, WrongPartition
+from proto.wire.region_messages import NOT_WHOLE, OLD_ITEMS, Repairs
 from proto.wire.transaction_messages import CANCEL, PREPARE, TransactionStep
 from router.regions.pulls import RANGES_MAX, answer_pull
 from runtime.cluster.item_versions import NotReadable
@@ -305,16 +306,6 @@ async def test_nothing_is_complete_beside_a_member_that_may_take_writes_and_is_n
 
 
 @in_virtual_time
-async def test_a_member_that_was_unknown_takes_the_proof_back_to_its_creation():
-    a, _, c = regions = Regions(1, 1, 1)
-    await regions.run(5)
-    await regions.repair()
-    created_ms = a.wall // 1000 - 3000
-    a.hear(c, Member(created_ms, State.ACTIVE, 1))
-    assert a.proof().complete_us == created_ms * 1000
-
-
-@in_virtual_time
 async def test_a_clock_that_is_ahead_proves_nothing_about_the_future():
     a, b = regions = Regions(1, 1)
     b.skew_us = 10**12
@@ -399,19 +390,76 @@ async def test_an_old_deletion_is_pulled_only_against_an_item():
 
 
 @in_virtual_time
-async def test_an_answer_that_a_new_horizon_has_overtaken_is_dropped():
+async def test_an_item_whose_deletion_is_forgotten_on_its_way_is_refused():
     a, b = regions = Regions(1, 1)
-    a.write(1, "x")
+    await regions.proven()
+    stamp_us, _ = a.write(1, "x")
 
     def forget_everywhere(response):
         if response.versions:
             a.write(1, None)
             a.forget(1)
-            regions.advance_horizon(a.table.created_ms * 1000)
+            regions.advance_horizon(stamp_us + 1000)
 
-    b.ways[a.name].on_answer = forget_everywhere
-    await regions.proven()
+    await regions.run(1)
+    b.ways[a.name].is_cut = True
+    for region in regions:
+        replica = region.replicas[1]
+        repairs = structs.replace(replica.feed.repairs, complete_us=region.wall)
+        replica.feed = structs.replace(replica.feed, repairs=repairs)
+    b.ways[a.name].is_cut, b.ways[a.name].on_answer = False, forget_everywhere
+    await regions.repair()
     assert (b.ways[a.name].pulled, b.items()) == (1, {})
+
+
+async def with_a_forgotten_item(regions):
+    """Give the first region an item from before the horizon, which the others lack. None of them is stale."""
+    a = regions[0]
+    await regions.proven()
+    a.write(1, "old")
+    record = a.engine.get(DATA + a.key(1))
+    a.engine.write([(DATA + a.key(1), None)])
+    await regions.run(1)
+    await regions.repair()
+    regions.advance_horizon(min(each.proof().complete_us for each in regions))
+    a.engine.write([(DATA + a.key(1), record)])
+
+
+@in_virtual_time
+async def test_an_unknown_item_from_before_the_horizon_stops_the_pass_until_it_is_admitted():
+    a, b, c = regions = Regions(1, 1, 1)
+    await with_a_forgotten_item(regions)
+    regions.request_repair()
+    await regions.run(5)
+    assert (b.items(), c.items(), b.waits_for()) == ({}, {}, OLD_ITEMS)
+    assert [each.is_refused for each in b.proof().sources] == [True, False]
+    assert not b.proof().is_current
+
+    c.ways[a.name].is_cut = True
+    admitting = with_old_items_admitted(a.table, "a command", a.wall // 1000)
+    for region in regions:
+        region.change(settings=admitting.replication.settings)
+    await regions.run(5)
+    assert (len(b.items()), c.items()) == (1, {})
+    assert not any(each.is_refused for each in c.proof().sources), "it waits for the admitted one"
+    c.ways[a.name].is_cut = False
+    await regions.proven()
+
+
+@pytest.mark.parametrize("later", ["scheduled pass", "epoch"])
+@in_virtual_time
+async def test_an_admission_ends_with_its_pass(later):
+    a, b = regions = Regions(1, 1, interval_s=20.0 * (later != "epoch"))
+    await with_a_forgotten_item(regions)
+    admitting = with_old_items_admitted(a.table, "a command", a.wall // 1000)
+    for region in regions:
+        region.change(settings=admitting.replication.settings)
+    await regions.proven()
+    b.engine.write([(DATA + b.key(1), None)])
+    if later == "epoch":
+        regions.request_repair()
+    await regions.until(lambda: b.proof().sources[0].is_refused)
+    assert (b.items(), b.proof().is_current) == ({}, False)
 
 
 async def lose_a_partition(regions):
@@ -444,3 +492,38 @@ async def test_a_new_partition_is_as_old_as_the_source_of_its_items():
     for later_us in (0, 1000):
         regions.advance_horizon(a.proof().complete_us + later_us, c)
         assert c.proof().is_stale == bool(later_us)
+
+
+@in_virtual_time
+async def test_a_partition_that_begins_again_empty_serves_nobody_until_it_is_filled():
+    a, b, c = regions = Regions(1, 1, 1)
+    a.fill(3)
+    await lose_a_partition(regions)
+    for way in c.ways.values():
+        way.is_cut = True
+    regions.request_repair()
+    await regions.run(3)
+    group = c.owner(c.key(1)).group_id
+    requests = [Write(0, group, b"", [c.action(1, "y")]), Get(0, group, c.key(1), False)]
+    assert [type(c.answers(each)[-1]) for each in requests] == [WrongPartition] * 2
+    assert (c.proof().unfilled_partitions, c.proof().is_stranded) == (1, False)
+    assert b.waits_for() == NOT_WHOLE
+    c.ways[a.name].is_cut = False
+    await regions.until(lambda: not c.proof().unfilled_partitions)
+    assert c.items() == a.items()
+    assert [type(c.answers(each)[-1]) for each in requests] == [Written, Value]
+
+
+@in_virtual_time
+async def test_a_range_that_all_have_lost_serves_when_the_loss_is_accepted():
+    a, b = regions = Regions(1, 1)
+    await lose_a_partition(regions)
+    a.lose(1)
+    await regions.run(5)
+    assert [each.proof().is_stranded for each in regions] == [True, True]
+    accepted = with_loss_accepted(a.table, a.wall // 1000)
+    b.change(settings=accepted.replication.settings)
+    assert b.proof().unfilled_partitions, "each region speaks only for itself"
+    a.configure(accepted)
+    await regions.proven()
+    assert [each.proof().unfilled_partitions for each in regions] == [0, 0]
