@@ -581,7 +581,7 @@ class Replica:
         """A shard of a stream; as it was before what is applied and not in the engine yet."""
         return self.feed.shard(label, first)
 
-    def holds(self, sources: list[tuple[int, int]]) -> bool:
+    def has_sources(self, sources: list[tuple[int, int]]) -> bool:
         """Whether this partition of an index has the changes of its sources up to these positions."""
         return all(stand_of(self.sources, self._notes, each) >= upto for each, upto in sources)
 

@@ -100,7 +100,7 @@ class ReadOwner(Applied, Failing, Protocol):
     group_id: GroupId
     table_id: int
 
-    def holds(self, sources: list[tuple[int, int]]) -> bool:
+    def has_sources(self, sources: list[tuple[int, int]]) -> bool:
         """Whether an index's partition has its sources' changes up to some positions."""
 
     def on_get(self, link: Link, request: Get) -> None:
@@ -276,7 +276,7 @@ class Reads:
         The leader gets the changes first, and only it knows when there are none.
         """
         wait_s = request.sources_wait_ms / 1000
-        has_all = self._owner.holds(request.sources)
+        has_all = self._owner.has_sources(request.sources)
         status = self._status
         if not (has_all or status.is_leading) and status.role is not Role.LEADER:
             leader = status.leader
@@ -290,7 +290,7 @@ class Reads:
 
     def _is_fed(self, request: Read) -> bool:
         assert isinstance(request, Query)
-        return self._owner.holds(request.sources)
+        return self._owner.has_sources(request.sources)
 
     def _answer_stale(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
         self._answer(link, request, start, end, is_stale=True)

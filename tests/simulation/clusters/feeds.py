@@ -299,7 +299,7 @@ class Feeds:
                     if r.table_id == replica.table_id and not index_of_key(r.start)
                 ]
                 for source, table in sources:
-                    if not replica.holds([(source, table.feed_position)]):
+                    if not replica.has_sources([(source, table.feed_position)]):
                         return f"index group {group} is behind {source}"
                     rule = self._rule(source, number) if source in self._truths else None
                     batch = replica.sources.get(source)

@@ -141,9 +141,9 @@ def test_positions_go_with_the_state():
     capture = target.replica.capture()
     assert capture.state.sources == [FeedBatch(9, 0, 3, b"", b"page", 7, 2)]
     later = World(engine=target.engine, state=capture.state, index=capture.index)
-    assert later.replica.holds([(9, 3)])
-    assert not later.replica.holds([(9, 4)])
-    assert not later.replica.holds([(8, 1)])
+    assert later.replica.has_sources([(9, 3)])
+    assert not later.replica.has_sources([(9, 4)])
+    assert not later.replica.has_sources([(8, 1)])
 
 
 def test_a_lost_leadership_forgets_what_was_only_proposed():
