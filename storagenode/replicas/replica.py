@@ -152,7 +152,7 @@ class Replica:
         self._reads = Reads(self.status, context, self)
         self.confirm_leadership = self._reads.confirm
         self._feed_requests = FeedRequests(self.status, context, self._reads.confirm, self)
-        self.holds = self._feed_requests.holds
+        self.feed_holds = self._feed_requests.holds
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
         self._load(state, configuration, index, term)
@@ -412,7 +412,7 @@ class Replica:
         self._call_waiting()
         if leadership is not None:
             leadership.end()
-            self.holds.clear()
+            self.feed_holds.clear()
         for link, request, _ in early.waiting if early is not None else ():
             link.send(self.status.refusal(request.id))
         self._reads.refuse_waiting()

@@ -28,7 +28,7 @@ class DestinationBacklogs:
         feed, group = replica.feed, replica.group_id
         if not feed.holders:
             return None
-        after = max(replica.holds.after(feed.holders), feed.trimmed)
+        after = max(replica.feed_holds.after(feed.holders), feed.trimmed)
         unsent = [s.first for s in feed.shards if s.last is None or s.last > after]
         if not unsent:
             return None

@@ -120,7 +120,7 @@ class FeedTrimmer:
                     state, replica.group_id, position, now, age_ms
                 )
             )
-        for holder in replica.holds.silent(feed.holders):
+        for holder in replica.feed_holds.silent(feed.holders):
             replica.change_feed(partial(_released, holder))
         upto, judged_ms = self._may_go(replica), self._deletion_micros() // 1000
         has_old_shards = any(

@@ -95,7 +95,7 @@ def test_the_slowest_holder_counts_until_it_lets_go():
 def test_a_new_leader_keeps_all_until_it_is_told():
     held = Held()
     held.describe(Hold("kinesis", 2))
-    held.here.replica.holds.clear()
+    held.here.replica.feed_holds.clear()
     assert held.trimmed() == 0
 
 
@@ -103,9 +103,9 @@ def test_a_new_leader_keeps_all_until_it_is_told():
 def test_a_holder_that_stays_silent_is_forgotten(silence_s, holders):
     held = Held()
     replica = held.here.replica
-    replica.holds._now = lambda: 0
+    replica.feed_holds._now = lambda: 0
     held.describe(Hold("kinesis", 0))
-    replica.holds._now = lambda: holds.SILENCE_S_MAX + silence_s
+    replica.feed_holds._now = lambda: holds.SILENCE_S_MAX + silence_s
     held.trimmed()
     assert replica.feed.holders == holders
 
