@@ -48,6 +48,12 @@ def _moved(pattern: str, old: str, new: str) -> list[str]:
 def _moved_variables(pattern: str, old: str, new: str) -> list[str]:
     if pattern.startswith(f"{old}/"):
         return [new + pattern.removeprefix(old)]
+    # Whatever its variables are, this pattern cannot tell two streams of one table apart.
+    if (
+        pattern.endswith("/stream/*")
+        and old.partition("/stream/")[0] == new.partition("/stream/")[0]
+    ):
+        return [pattern]
     widest = _VARIABLE.sub("*", pattern)
     fields = zip(_fields(without_variables(pattern)), split_arn(old), split_arn(new), strict=True)
     is_blind = all(field == "*" or before == after for field, before, after in fields)

@@ -4,23 +4,32 @@
 so a write never rests on anything older than the row that it replaces.
 """
 
+import logging
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
+from admin.control.strong_tables.conversion.handover import Surroundings
 from admin.control.strong_tables.members import RETRY_S
 from datamodel.catalog.jobs import ending_stream, new_stream, rules_job
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.rows import StreamRow, stream_key, streams_range
 from datamodel.catalog.strong_tables.streams import next_recording, next_stream_row, relabelled
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn
+from datamodel.policies.moving import UnmovablePolicy, moved_document
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 from runtime.cluster.stretch import StretchConnection
 
+log = logging.getLogger(__name__)
+
 INTERVAL_S: Final = 30.0
 """Seconds between runs while nothing changes. Every change of a table or a stream begins a run at once."""
+
+_DENY_READS: Final = (
+    '{"Statement":{"Effect":"Deny","Principal":"*","Action":"dynamodb:GetRecords","Resource":"*"}}'
+)
 
 
 class ReplicaStreamReconciler(Reconciler):
@@ -112,14 +121,14 @@ def _holder(row: StreamRow, own: TableDescription | None, stretch: TableDescript
 
 
 async def hand_over_stream(
-    catalog: CatalogClient, home: TableDescription, stretch: TableDescription | None, now_ms: int
+    around: Surroundings, home: TableDescription, stretch: TableDescription | None, now_ms: int
 ) -> tuple[TableDescription, list[RowWrite]]:
     """End the home's stream in a conversion, and begin its successor, with its view, tags and policy.
 
     The streams get their final statuses from the job `apply_rules`, which the caller inserts.
 
     Args:
-        catalog: The home's catalog.
+        around: Its regional cluster is the home's.
         home: The next version of the home's row: it has just become remote, or has just lost `strong`.
         stretch: The stretch row, which has passed `with_successor` if the table has become strong.
         now_ms: Wall clock.
@@ -131,28 +140,41 @@ async def hand_over_stream(
     successor = new_stream(changed, now_ms)
     if home.stream is None or successor is None:
         return home, []
-    old = await catalog.fetch_row(stream_key(home.table_id, home.stream.label))
+    old = await around.regional.catalog.fetch_row(stream_key(home.table_id, home.stream.label))
     if not isinstance(old, StreamRow):
         return changed, [insert(successor)]
     ended = replace(ending_stream(old), successor=successor.label)
-    policy = await _successors_policy(catalog, old, successor)
+    policy = await _successors_policy(around, old, successor)
     # The policy comes first, so that no router learns of the stream without it.
     return changed, [*policy, update(ended), insert(replace(successor, tags=old.tags))]
 
 
 async def _successors_policy(
-    catalog: CatalogClient, old: StreamRow, successor: StreamRow
+    around: Surroundings, old: StreamRow, successor: StreamRow
 ) -> list[RowWrite]:
     """Return the write that gives a stream's policy to its successor, whose ARN it then names."""
+    catalog, region = around.regional.catalog, around.regional.name
     row = await catalog.fetch(ResourcePolicyRow, policy_row_name(old.table_id, old.label))
     if row is None or not row.document:
         return []
+    arns = (
+        stream_arn(region, around.account_id, old.table_name, s.label) for s in (old, successor)
+    )
+    try:
+        document = moved_document(row.document, *arns)
+    except UnmovablePolicy as error:
+        # The conversion cannot be refused any more, and a Deny that lapsed would give records away.
+        document = _DENY_READS
+        log.warning(
+            "nobody can read a new stream until it gets a policy",
+            extra={"table": old.table_name, "reason": str(error)},
+        )
     moved = replace(
         row,
         table_id=successor.table_id,
         table_name=successor.table_name,
         stream_label=successor.label,
-        document=row.document.replace(old.label, successor.label),
+        document=document,
         version=1,
     )
     return [insert(moved)]

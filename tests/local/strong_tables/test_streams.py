@@ -5,7 +5,9 @@ from base64 import b64decode
 from contextlib import closing
 
 import grpc
+import pytest
 
+from datamodel.policies.grammar import as_list
 from proto import dynamodb_pb2
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import Client
@@ -121,6 +123,23 @@ def denial(arn):
     return json.dumps({"Version": "2012-10-17", "Statement": [deny]})
 
 
+@pytest.mark.parametrize("case", ["wildcard", "any stream", "unmovable"])
+def test_a_denial_of_a_stream_covers_its_successor(clients, case):
+    client = clients[HERE]
+    first = create_table(client)
+    resource = {
+        "wildcard": first[:-1] + "?",
+        "any stream": first.partition("/")[0] + "/${aws:username}/stream/*",
+        "unmovable": first[:-1] + "${aws:username}",
+    }[case]
+    client.put_resource_policy(ResourceArn=first, Policy=denial(resource))
+    make_strong(clients, "orders")
+    second = active(client)["LatestStreamArn"]
+    moved = json.loads(client.get_resource_policy(ResourceArn=second)["Policy"])["Statement"]
+    expected = {"wildcard": second, "any stream": resource, "unmovable": "*"}[case]
+    assert as_list(moved) == json.loads(denial(expected))["Statement"]
+
+
 def test_streams_and_mappings_through_both_conversions(db, clients):
     client, got = clients[HERE], []
     first = create_table(client, Tags=TWO_PARTITIONS)
@@ -144,7 +163,8 @@ def test_streams_and_mappings_through_both_conversions(db, clients):
     ]
     assert client.list_tags_of_resource(ResourceArn=second)["Tags"] == [{"Key": "k", "Value": "v"}]
     for arn in (second, table["LatestStreamArn"]):
-        assert client.get_resource_policy(ResourceArn=arn)["Policy"] == denial(arn)
+        policy = client.get_resource_policy(ResourceArn=arn)["Policy"]
+        assert json.loads(policy) == json.loads(denial(arn))
     wait_until(lambda: keys_in(db.regions[THERE], there) == ("DISABLED", "cd"), ACTIVE_S, "ended")
 
     wait_until(lambda: len(got) >= 6, ACTIVE_S, "the mapping has followed")

@@ -28,6 +28,7 @@ class Conversions:
         around = Surroundings(
             Cluster(context.region, context.client, context.catalog),
             Cluster("the stretch cluster", stretch.client, stretch.catalog),
+            context.account_id,
             platform.now,
             platform.wall_clock,
         )

@@ -204,7 +204,7 @@ class EnteringJobs:
         """Make the home's row a replica row, after the commit point."""
         now_ms = self._around.now_ms()
         entered, streams = await hand_over_stream(
-            self._catalog, entered_home_row(home, stretch, now_ms), stretch, now_ms
+            self._around, entered_home_row(home, stretch, now_ms), stretch, now_ms
         )
         await self._catalog.write([remove(job), *self._around.with_rules(entered), *streams])
         return None

@@ -77,6 +77,7 @@ class Surroundings:
     Attributes:
         regional: The cluster of its region, which has the jobs.
         stretch: The stretch cluster.
+        account_id: The region's account.
         now: Monotonic seconds.
         wall_clock: Unix seconds.
         turns: Limits the large rounds to `COPIES_MAX`.
@@ -84,6 +85,7 @@ class Surroundings:
 
     regional: Cluster
     stretch: Cluster
+    account_id: str
     now: Callable[[], float]
     wall_clock: Callable[[], float]
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(COPIES_MAX))

@@ -145,7 +145,7 @@ class LeavingJobs:
             stretch = _source(loaded, self._stretch.view.tables.get(home.name))
             now_ms = self._around.now_ms()
             left, streams = await hand_over_stream(
-                self._catalog, left_home_row(loaded, stretch, now_ms), stretch, now_ms
+                self._around, left_home_row(loaded, stretch, now_ms), stretch, now_ms
             )
             writes = [*self._around.with_rules(left), *streams]
             try:
