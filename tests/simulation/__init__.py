@@ -8,6 +8,7 @@
     blobs/       an engine with blob files, and whole clusters on them
     encryption/  clusters whose keys change
     triggers/    functions and streams that must get every change in order
+    shards/      readers of a stream that find shards by their lineage
     vectors/     vector indexes under splits and moves
     overload/    more requests than a cluster can serve, on machines where work takes time
     healing/     copies, backups, backfills and scrubs that outlast several faults

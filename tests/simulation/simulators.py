@@ -68,6 +68,7 @@ SIMULATORS = {
     "recoveries-on-blobs": _on_blobs(_RECOVERIES, "recoveries on blob files"),
     "encryption": _in("encryption", "clusters whose keys change"),
     "triggers": _in("triggers", "functions and Kinesis streams that must get every change"),
+    "shards": _in("shards", "readers of a stream that find shards by their lineage"),
     "vectors": _in("vectors", "vector indexes under splits and moves"),
     "overload": _in("overload", "more requests than a cluster can serve, where work takes time"),
     "healing": _in("healing", "copies, backups, backfills and scrubs that outlast several faults"),

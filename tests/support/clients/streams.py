@@ -119,10 +119,15 @@ class StreamReader:
                 shard.last = body["Records"][-1]["dynamodb"]["SequenceNumber"]
             shard.iterator = body.get("NextShardIterator")
             shard.is_over = shard.iterator is None
-            if not shard.is_over:
+            if shard.is_over:
+                self._ended(shard)
+            else:
                 self._again(shard, soon=bool(body["Records"]))
 
         self._ask("GetRecords", members, got)
+
+    def _ended(self, shard: Shard) -> None:
+        """Handle the end of a shard. This reader finds its children with the next listing."""
 
     def _find_place(self, shard: Shard) -> None:
         """As a reader that was started anew: with nothing but the last sequence number."""
