@@ -105,7 +105,7 @@ class Filling(Partitions):
     def is_filled(self):
         return all(
             target.stands_at(source.group_id).upto_key == BACKFILL_DONE
-            and target.holds([(source.group_id, source.feed_position)])
+            and target.has_sources([(source.group_id, source.feed_position)])
             for source, target in itertools.product(self.of_index(0), self.of_index(1))
         )
 
