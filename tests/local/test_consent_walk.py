@@ -73,7 +73,7 @@ COMMANDS = {
     **each_of(
         WRITES_WITHOUT_LOSS,
         "auth mode, auth new-master-key, auth rotate-master-key, backup, balancing, bench, certs add-ca, "
-        "certs create, certs renew, drain, encryption, items count, new-identity, regions add, regions repair, "
+        "certs create, certs renew, drain, encryption, items count, new-identity, regions add, "
         "scrub, split, undrain",
     ),
     **each_of(RUNS_PROCESSES, "admin, down, function-runner, local, router, storagenode, up"),
@@ -102,6 +102,11 @@ COMMANDS = {
     "regions remove": under_flag(
         "--force",
         shown_by="unit/admin/regions/test_regions.py::test_a_region_that_is_gone_for_good_is_let_go",
+    ),
+    "regions repair": under_flag(
+        "--admit-old-items",
+        shown_by="simulation/regions/test_absence.py::"
+        "test_two_old_copies_bring_no_deleted_item_to_a_region_that_was_never_restored",
     ),
     "replace-store": under_flag(
         "--give-up-backups",

@@ -8,7 +8,7 @@ from admin.control.regions.known import RegionRefused, accept_loss
 from datamodel.catalog.rows import CATALOG_GROUP, NodeRow
 from storagenode.joining import joining
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.copies import call, contents, images_of
+from tests.simulation.clusters.copies import call, contents, create, images_of
 from tests.simulation.groups.recovery.operator import lose_and_recover
 from tests.simulation.parts import finish
 from tests.simulation.regions import restores
@@ -183,18 +183,17 @@ def test_a_range_that_begins_empty_refuses_clients_until_it_is_filled(monkeypatc
 
     def script(scene: Scene) -> None:
         scene.await_verdict(scene.a, "ab")
-        view = scene.a.routers[0].product.catalog.view
-        (row,) = view.partitions(view.tables[TABLE].table_id)
-        holders = {each.node_id for each in row.replicas}
-        keeper = next(each for each in scene.a.nodes if each.node_id not in holders)
-        assert CATALOG_GROUP in keeper.product.node.replicas, "with this seed"
+        scene.write(scene.a, **{f"item{number}": 1 for number in range(12)})
+        scene.agree()
+        held = {each: each.product.node.replicas for each in scene.a.nodes}
+        keeper = min((e for e in held if CATALOG_GROUP in held[e]), key=lambda e: len(held[e]))
         scene.network.lost_calls.add(("a", "Pull"))
-        assert lose_and_recover(
-            scene.a, [each for each in scene.a.nodes if each is not keeper]
-        ).holes
+        assert lose_and_recover(scene.a, [each for each in held if each is not keeper]).holes
         scene.await_verdict(scene.a, "a", "filling")
 
-        key = {"TableName": TABLE, "Key": {"pk": {"S": "stays"}}}
+        keys = {name: {"TableName": TABLE, "Key": {"pk": {"S": name}}} for name in scene.items}
+        lost = next(name for name in keys if scene.error_of(scene.a, "GetItem", **keys[name]))
+        key = keys[lost]
         add = {"UpdateExpression": "ADD v :n", "ExpressionAttributeValues": {":n": {"N": "18"}}}
         errors = {
             scene.error_of(scene.a, "GetItem", **key),
@@ -202,7 +201,8 @@ def test_a_range_that_begins_empty_refuses_clients_until_it_is_filled(monkeypatc
             scene.error_of(scene.a, "UpdateItem", **key, **add),
             scene.error_of(scene.a, "TransactWriteItems", TransactItems=[{"Update": key | add}]),
         }
-        assert errors == {"ServiceUnavailable"}
+        # The router tries until its deadline. A write that is under way then has an unknown outcome.
+        assert errors <= {"ServiceUnavailable", "InternalServerError"}
         admin = scene.a.admins[0]
 
         async def accept():
@@ -215,9 +215,11 @@ def test_a_range_that_begins_empty_refuses_clients_until_it_is_filled(monkeypatc
 
         scene.mend()
         call(scene.a, "UpdateItem", **key, **add)
-        scene.items["stays"] = 19
+        scene.items[lost] = 19
         scene.agree()
         scene.await_verdict(scene.a, "ab")
 
+    tags = [{"Key": "quorate:partitions", "Value": "4"}]
     monkeypatch.setattr(restores, "Site", site)
+    monkeypatch.setattr(Scene, "create", lambda _, cluster, name: create(cluster, name, Tags=tags))
     play(script, 0, letters="ab")

@@ -139,8 +139,9 @@ class Service:
             )
             for v in request.versions
         ]
-        assert isinstance(self.region.receive(versions), Written)
-        return ApplyResponse()
+        answer = self.region.receive(versions)
+        assert isinstance(answer, Written)
+        return ApplyResponse(has_refused=bool(answer.reasons))
 
 
 class Sending:
@@ -385,6 +386,31 @@ def test_a_dropped_backlog_shows_until_the_next_epoch(changes, is_dropped):
             assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_shown
             assert sending.metric("copying_partitions") == is_shown
         assert len(sending.services[THERE].region.items()) == 2 - is_dropped
+        await sending.end()
+
+    run(work)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_a_refused_item_is_logged_as_skipped_and_holds_up_no_other(is_refused):
+    async def work():
+        sending = Sending()
+        here, there = sending.here, sending.services[THERE].region
+        here.written(put("old", 1))
+        configure(there, b"0")
+        rules = there.replica.feed.rules
+        repair = structs.replace(
+            rules.replication.repair, horizon_us=here.replica.timestamp - 1 + is_refused
+        )
+        replication = structs.replace(rules.replication, repair=repair)
+        rules = structs.replace(rules, version=rules.version + 1, replication=replication)
+        there.replica.configure_rules(rules, lambda _: None)
+        there.environment.turn()
+        there.settle()
+        here.written(put("new", 1))
+        await sending.until(sending.has_noted)
+        assert len(there.items()) == 2 - is_refused
+        assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_refused
         await sending.end()
 
     run(work)
