@@ -27,7 +27,8 @@ class PastUnreadable(Exception):
 class PastTable(NamedTuple):
     """A table whose past can be read. `uuid` is the TableId of DescribeTable.
 
-    A strong table has another one in each region, which are its `replica_uuids`.
+    A strong table has another one in each region, which are its `replica_uuids`. `dates_by_stamps` is false if the
+    admin is too old to tell when another region wrote an item.
     """
 
     name: str
@@ -35,6 +36,7 @@ class PastTable(NamedTuple):
     uuid: str
     schema: KeySchema
     replica_uuids: tuple[str, ...] = ()
+    dates_by_stamps: bool = False
 
 
 class PastMoment(NamedTuple):
@@ -45,19 +47,23 @@ class PastMoment(NamedTuple):
 
 
 class Change(NamedTuple):
-    """An item that was written in a period. It may be the same at both ends, but is not absent at both.
+    """An item that was written in a period. It may be the same at both ends, but is not known to be absent at both.
 
     Attributes:
         key: Its place in the order of changes.
         old: Its DynamoDB JSON at the start; None if it was absent.
         new: Likewise at the end.
         time_us: The time of its last write.
+        unproven_key: Its key as JSON, if this region cannot prove what it was at the start. `old` is then `new`.
+        region: With `unproven_key`, another region that wrote it; empty if none is known.
     """
 
     key: bytes
     old: bytes | None
     new: bytes | None
     time_us: int
+    unproven_key: bytes = b""
+    region: str = ""
 
 
 class Past:
@@ -117,7 +123,8 @@ class Past:
         for page in self._answers(lambda stub: stub.ReadChanges(request)):
             request.after = page.changes[-1].key
             for each in page.changes:
-                yield Change(each.key, each.old or None, each.new or None, each.time_us)
+                old, new = each.old or None, each.new or None
+                yield Change(each.key, old, new, each.time_us, each.unproven_key, each.region)
 
     def history(
         self, table_name: str, key: Item, since_us: int = 0
@@ -189,4 +196,5 @@ def _table(table: admin_pb2.PastTable) -> PastTable:
     schema = KeySchema(
         table.partition_name, table.partition_type, table.sort_name or None, table.sort_type or None
     )
-    return PastTable(table.name, table.table_id, table.uuid, schema, tuple(table.replica_uuids))
+    uuids = tuple(table.replica_uuids)
+    return PastTable(table.name, table.table_id, table.uuid, schema, uuids, table.dates_by_stamps)

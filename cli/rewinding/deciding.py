@@ -19,6 +19,7 @@ class Outcome(StrEnum):
     BACK_ALREADY = "back_already"
     EXPIRED = "expired"
     LEFT_ALONE = "left_alone"
+    UNPROVEN = "unproven"
     REFUSED = "refused"
 
 

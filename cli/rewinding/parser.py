@@ -24,7 +24,7 @@ def add_rewind(commands: Any) -> None:
         " recovery. Without --yes, only show what would be done. An item that is written after the start is left"
         " alone, also when the same command is run again to go on.",
         epilog="Exit code 0: all items are as they were, or would be. 1: it failed; run it again to go on. 3: some"
-        " items are left alone, refused, or taken by time to live.",
+        " items are left alone, unproven, refused, or taken by time to live.",
     )
     parser.set_defaults(run=_rewind)
     parser.add_argument("table", metavar="TABLE", help="the table's name")

@@ -87,6 +87,14 @@ class Plan:
 
     def add(self, change: Change) -> None:
         """Decide about one item that was written in the period that is undone."""
+        if change.unproven_key:
+            key, reason = (
+                decode_item(change.unproven_key),
+                change.region and f"written in {change.region}",
+            )
+            self._report.note_difference(key)
+            self._report.note(Outcome.UNPROVEN, key, reason)
+            return
         wanted, spoiled = _item(change.old), _item(change.new)
         expected = digest_or_absent(spoiled)
         if expected == digest_or_absent(wanted):

@@ -18,7 +18,7 @@ from runtime.archive.losses import shown_time
 
 EXIT_FAILED: Final = 1
 EXIT_NOT_ALL: Final = 3
-"""Every item was dealt with, but some are left alone, refused, or taken by time to live."""
+"""Every item was dealt with, but some are left alone, unproven, refused, or taken by time to live."""
 EXAMPLES_MAX: Final = 3
 """Examples of each kind of write, and differences of each example. All together fit about one screen."""
 KEYS_SHOWN_MAX: Final = 20
@@ -31,6 +31,7 @@ _WORDS: Final = {
     Outcome.BACK_ALREADY: ("put back already",) * 2,
     Outcome.EXPIRED: ("not brought back: their time to live has passed",) * 2,
     Outcome.LEFT_ALONE: ("would be left alone: written after {}", "left alone: written after {}"),
+    Outcome.UNPROVEN: ("unproven: this region may lack their versions of that time",) * 2,
     Outcome.REFUSED: ("would be refused", "refused"),
 }
 
@@ -72,9 +73,10 @@ class Report:
         self._counts: Counter[Outcome] = Counter()
         self._expiring = 0
         self._examples: dict[Outcome, list[Example]] = {each: [] for each in WRITES}
-        # Keys as text, each with the reason for a refusal.
+        # Keys as text, each with a reason if there is one.
         self._listed: dict[Outcome, list[tuple[str, str]]] = {
-            each: [] for each in (Outcome.EXPIRED, Outcome.LEFT_ALONE, Outcome.REFUSED)
+            each: []
+            for each in (Outcome.EXPIRED, Outcome.LEFT_ALONE, Outcome.UNPROVEN, Outcome.REFUSED)
         }
 
     def note_partition_keys(self, texts: Collection[str]) -> None:
@@ -153,6 +155,11 @@ class Report:
             yield f"and {len(listed) - KEYS_SHOWN_MAX:,} more, which --json lists"
 
     def _advice(self, start: Start) -> Iterator[str]:
+        if self._counts[Outcome.UNPROVEN]:
+            yield (
+                "Unproven items stay as they are. Run the rewind in the region that wrote them, or choose an"
+                " earlier time, ten seconds before they were written or this region fell behind."
+            )
         if self.is_dry_run:
             yield "Nothing was changed."
             if any(self._counts[each] for each in WRITES):

@@ -26,6 +26,7 @@ checks are as observed on the service.
 
 import hashlib
 import struct
+from base64 import b64encode
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal, TypeAlias
@@ -33,7 +34,7 @@ from typing import Final, Literal, TypeAlias
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue, binary
 from datamodel.items.items import Item, ReadOnlyItem
-from datamodel.items.numbers import encode_number
+from datamodel.items.numbers import decode_number, encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
 try:
@@ -120,6 +121,25 @@ def encode_key(table_id: int, schema: KeySchema, key: ReadOnlyItem, index: int =
     if schema.sort_name is None:
         return prefix
     return prefix + key_bytes(key[schema.sort_name])
+
+
+def decode_key(schema: KeySchema, key: bytes) -> Item:
+    """The key attributes of an item, from its key without the keyspace."""
+    partition, _, sort = key[HASH_SIZE:].partition(_TERMINATOR)
+    found = {
+        schema.partition_name: _key_value(
+            schema.partition_type, partition.replace(b"\x00\xff", b"\x00")
+        )
+    }
+    if schema.sort_name and schema.sort_type:
+        found[schema.sort_name] = _key_value(schema.sort_type, sort)
+    return found
+
+
+def _key_value(kind: str, raw: bytes) -> AttributeValue:
+    if kind == "N":
+        return {kind: decode_number(raw)}
+    return {kind: (raw if kind == "S" else b64encode(raw)).decode()}
 
 
 def key_of(schema: KeySchema, item: ReadOnlyItem) -> Item:

@@ -45,16 +45,30 @@ class Archived(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return self.begun_us > 0 and not self.first_base_us and not self.is_broken
 
 
+class Watermark(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What an admin has proven of this region's replica of a global table.
+
+    Attributes:
+        complete_us: The replica has every write of every region up to this time, or a newer version of that item.
+        written_us: No other region has made a write after this time and up to `complete_us`.
+    """
+
+    complete_us: int
+    written_us: int
+
+
 class AskArchive(msgspec.Struct, array_like=True, tag=23, gc=False, frozen=True):
     """Ask a partition's leader to archive everything up to now, and at least up to `at_us`.
 
-    It answers when that is done, or after a moment with what the store has so far.
+    It answers when that is done, or after a moment with what the store has so far. A `watermark` goes into the next
+    segment.
     """
 
     id: int
     group: int
     at_us: int = 0
     timeout_ms: int = 0
+    watermark: Watermark | None = None
 
 
 class ArchiveReport(msgspec.Struct, array_like=True, tag=54, gc=False, frozen=True):

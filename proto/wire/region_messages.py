@@ -144,6 +144,7 @@ class RepairReport(msgspec.Struct, array_like=True, gc=False, frozen=True):
         epoch: The epoch of its present rules; empty if they have none.
         repairs: What it has stored.
         waits_for: Why its leader cannot go on with a pass, by the source's region.
+        written_us: No write that this region made in it is later; None if that is not known.
     """
 
     start: bytes
@@ -151,6 +152,7 @@ class RepairReport(msgspec.Struct, array_like=True, gc=False, frozen=True):
     epoch: bytes
     repairs: Repairs
     waits_for: dict[str, str] = {}
+    written_us: int | None = None
 
 
 class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):

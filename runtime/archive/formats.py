@@ -27,7 +27,7 @@ import msgspec
 
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Window
 from datamodel.compression import zstd
-from proto.wire.archive_messages import Archived
+from proto.wire.archive_messages import Archived, Watermark
 
 FORMAT_VERSION: Final = 1
 UNDO_VERSION: Final = 3
@@ -84,12 +84,18 @@ class Segment(_Stored, frozen=True):
 
     `undo` has the body before a change (None: there was no item), by the change's place in `changes`. Only changes
     from before the end of the partition's first base copy are in it.
+
+    `foreign` has the changes that came from other regions, by their places: a time no earlier than the version's
+    stamp, and the region that wrote it, or an empty name. Each of `watermarks` held before the change at its place.
+    Releases up to 1.0.0rc1 write neither, which proves nothing about other regions (`dating.py`).
     """
 
     after: int
     changes: list[Change]
     group: int = 0
     undo: dict[int, bytes | None] = {}
+    foreign: dict[int, tuple[int, str]] = {}
+    watermarks: list[tuple[int, Watermark]] = []
 
 
 class Part(_Stored, frozen=True):

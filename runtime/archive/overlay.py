@@ -13,6 +13,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from runtime.access.secret_cipher import KEY_SIZE
+from runtime.archive.dating import Doubt
 from runtime.archive.formats import Change
 
 CACHE_KIB: Final = 16 << 10
@@ -33,6 +34,8 @@ class Changed(NamedTuple):
         old: Its body at the start of the period then.
         new: Its body in the end.
         time_us: The time of its last change in the period.
+        complete_us: The lowest of its doubts (`Doubt`); None if it has none.
+        region: The first region that those name, or empty.
     """
 
     key: bytes
@@ -40,6 +43,8 @@ class Changed(NamedTuple):
     old: bytes | None
     new: bytes | None
     time_us: int
+    complete_us: int | None = None
+    region: str = ""
 
 
 class Overlay:
@@ -62,7 +67,8 @@ class Overlay:
         weakref.finalize(self, self._database.close)
         self._database.executescript(
             f"PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA cache_size = -{CACHE_KIB};"
-            "CREATE TABLE items (key BLOB PRIMARY KEY, has_old, old, new, time_us) WITHOUT ROWID"
+            "CREATE TABLE items (key BLOB PRIMARY KEY, has_old, old, new, time_us, complete_us, region)"
+            " WITHOUT ROWID"
         )
 
     def add(self, changes: Sequence[Change]) -> None:
@@ -73,16 +79,33 @@ class Overlay:
             self._hashes.update(hash(change[0]) for change in changes)
         with self._database as database:
             database.executemany(
-                "INSERT INTO items VALUES (?1, 0, NULL, ?2, ?3) "
+                "INSERT INTO items VALUES (?1, 0, NULL, ?2, ?3, NULL, '') "
                 "ON CONFLICT (key) DO UPDATE SET new = ?2, time_us = ?3",
                 self._sealed(changes),
+            )
+
+    def add_doubts(self, doubts: Sequence[Doubt]) -> None:
+        """Note the doubts about changes that were added."""
+        with self._database as database:
+            database.executemany(
+                "UPDATE items SET complete_us = min(coalesce(complete_us, ?2), ?2), "
+                "region = coalesce(nullif(region, ''), ?3) WHERE key = ?1",
+                doubts,
+            )
+
+    def drop_doubts(self, needed_us: int) -> None:
+        """Clear the items whose doubts all have at least this `complete_us`."""
+        with self._database as database:
+            database.execute(
+                "UPDATE items SET complete_us = NULL WHERE complete_us >= ?", (needed_us,)
             )
 
     def add_undone(self, changes: Sequence[Change]) -> None:
         """Add the next changes after the period, each with the body before it. An item's first one counts."""
         with self._database as database:
             database.executemany(
-                "INSERT OR IGNORE INTO items VALUES (?1, 0, NULL, ?2, ?3)", self._sealed(changes)
+                "INSERT OR IGNORE INTO items VALUES (?1, 0, NULL, ?2, ?3, NULL, '')",
+                self._sealed(changes),
             )
 
     def add_earlier(self, changes: Sequence[Change]) -> None:
@@ -103,8 +126,8 @@ class Overlay:
         cursor = self._database.execute(
             "SELECT * FROM items WHERE key > ? AND key <= ? ORDER BY key", (after, upto)
         )
-        for key, has_old, old, new, time_us in cursor:
-            row = Changed(key, has_old, self._opened(key, old), self._opened(key, new), time_us)
+        for key, has_old, old, new, *rest in cursor:
+            row = Changed(key, has_old, self._opened(key, old), self._opened(key, new), *rest)
             rows.append(row)
             size += len(row.old or b"") + len(row.new or b"")
             if len(rows) >= PAGE_ROWS_MAX or size >= PAGE_BYTES_MAX:

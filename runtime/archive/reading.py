@@ -10,11 +10,13 @@ import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
+from proto.wire.archive_messages import Watermark
 from runtime.archive.chains import Chain, Slice
+from runtime.archive.dating import Dated, Dating, dated
 from runtime.archive.formats import (
     ArchivedItem,
     Change,
@@ -37,7 +39,14 @@ Throttle: TypeAlias = Callable[[int, int], Awaitable[None]]
 """A callback that takes the objects and bytes of items just read, and returns when reading may continue."""
 
 _Items: TypeAlias = Sequence[tuple[bytes, bytes, int]]
-_ReadSlice: TypeAlias = Callable[[Slice], Awaitable[list[Change]]]
+_Change = TypeVar("_Change", Change, Dated)
+
+
+class ByStamps(NamedTuple):
+    """Asks for a period of stamps, which ends at `until_us`. See `Dating` for `present`."""
+
+    until_us: int
+    present: Watermark | None
 
 
 class Difference(NamedTuple):
@@ -48,12 +57,14 @@ class Difference(NamedTuple):
         old: Its body before the period; None if it was not there.
         new: Its body at the end; None if it was deleted.
         time_us: The time of its last write.
+        unproven: None if `old` is what the table held. Else a region that may know, or an empty name.
     """
 
     key: bytes
     old: bytes | None
     new: bytes | None
     time_us: int
+    unproven: str | None = None
 
 
 class PlanReader:
@@ -79,7 +90,7 @@ class PlanReader:
 
     async def items(self, after: bytes = b"") -> AsyncIterator[list[ArchivedItem]]:
         """The items whose keys are above `after`, a few megabytes at a time."""
-        async for base, changed in self._pages(after, 0):
+        async for base, changed in self._pages(after, 0, None):
             if changed:
                 items = await asyncio.to_thread(_laid_over, base, changed)
             else:
@@ -88,20 +99,25 @@ class PlanReader:
                 yield items
 
     async def differences(
-        self, since_us: int, after: bytes = b""
+        self, since_us: int, after: bytes = b"", by_stamps: ByStamps | None = None
     ) -> AsyncIterator[list[Difference]]:
         """The items that were written after `since_us`, but not those that came and went again.
 
         The plan's base copies must be no later than `since_us`. Of a partition without such writes nothing is read.
         Of the others, the segments since the base copy are read, and the parts that hold a written item.
+
+        Changes count from their arrival, or `by_stamps`. Then the plan's moment must have all that was written in
+        the period, and an item that is `unproven` is yielded even if it is absent at both ends.
         """
-        async for base, changed in self._pages(after, since_us):
+        async for base, changed in self._pages(after, since_us, by_stamps):
             bodies = {key: body for key, body, _ in base}
             found = []
             for row in changed:
                 old = row.old if row.has_old else bodies.get(row.key)
-                if old is not None or row.new is not None:
-                    found.append(Difference(row.key[KEYSPACE_SIZE:], old, row.new, row.time_us))
+                unproven = None if row.complete_us is None else row.region
+                if old is not None or row.new is not None or unproven is not None:
+                    key = row.key[KEYSPACE_SIZE:]
+                    found.append(Difference(key, old, row.new, row.time_us, unproven))
             if found:
                 yield found
 
@@ -111,14 +127,18 @@ class PlanReader:
             await self._pass_undo(piece, b"", lambda _: None)
 
     async def _pages(
-        self, after: bytes, since_us: int
+        self, after: bytes, since_us: int, by_stamps: ByStamps | None
     ) -> AsyncIterator[tuple[_Items, list[Changed]]]:
         """Yield key ranges in order, each with its items in the base copy and its changes."""
         for piece in self._plan.pieces:
             at = piece.start[:KEYSPACE_SIZE] + after
             if at >= piece.end:
                 continue
-            overlay = await self._overlay(piece, at, since_us) if piece.runs else None
+            overlay = None
+            if piece.runs and by_stamps is not None:
+                overlay = await self._dated_overlay(piece, at, since_us, by_stamps)
+            elif piece.runs:
+                overlay = await self._overlay(piece, at, since_us)
             if since_us and (overlay is None or overlay.is_empty):
                 continue
             for part in (*await self._parts(piece), None):
@@ -139,10 +159,35 @@ class PlanReader:
 
     async def _overlay(self, piece: Piece, after: bytes, since_us: int) -> Overlay:
         overlay = Overlay(since_us)
-        await self._pass_changes(piece, after, since_us, self._plan.at_us, overlay.add)
+        await self._pass_changes(piece, after, since_us, self._plan.at_us, overlay.add, self._slice)
         if since_us and not overlay.is_empty:
-            await self._pass_changes(piece, after, 0, since_us, overlay.add_earlier)
+            await self._pass_changes(piece, after, 0, since_us, overlay.add_earlier, self._slice)
         await self._pass_undo(piece, after, overlay.add_undone)
+        return overlay
+
+    async def _dated_overlay(
+        self, piece: Piece, after: bytes, since_us: int, by_stamps: ByStamps
+    ) -> Overlay:
+        overlay, dating = Overlay(since_us), Dating(since_us, *by_stamps)
+
+        async def read(of: Slice) -> list[Dated]:
+            segment = await read_segment(self._store, of.key, of.name)
+            changes = await asyncio.to_thread(dated, segment)
+            dating.learn(each for _, each in segment.watermarks)
+            return changes[of.after - segment.after : of.upto - segment.after]
+
+        def add(changes: list[Dated]) -> None:
+            written, doubts = dating.in_period(changes)
+            overlay.add(written)
+            overlay.add_doubts(doubts)
+
+        def add_earlier(changes: list[Dated]) -> None:
+            overlay.add_earlier(dating.earlier(changes))
+
+        await self._pass_changes(piece, after, since_us, self._plan.at_us, add, read)
+        if not overlay.is_empty:
+            await asyncio.to_thread(overlay.drop_doubts, dating.needed_us)
+            await self._pass_changes(piece, after, 0, dating.late_us, add_earlier, read)
         return overlay
 
     async def _pass_undo(
@@ -152,7 +197,7 @@ class PlanReader:
         at_us = self._plan.at_us
         if base := piece.later_base(at_us):
             read = partial(self._undo_of, base.position)
-            await self._pass_changes(piece, after, at_us, base.time_us, take, read)
+            await self._pass_changes(piece, after, at_us, base.time_us, take, read, is_undo=True)
 
     async def _undo_of(self, base_position: int, of: Slice) -> list[Change]:
         segment = await read_segment(self._store, of.key, of.name)
@@ -171,13 +216,15 @@ class PlanReader:
         after: bytes,
         since_us: int,
         at_us: int,
-        take: Callable[[list[Change]], None],
-        read: _ReadSlice | None = None,
+        take: Callable[[list[_Change]], None],
+        read: Callable[[Slice], Awaitable[list[_Change]]],
+        *,
+        is_undo: bool = False,
     ) -> None:
         """Call `take` in a thread with the changes up to `at_us`, of the segments that reach past `since_us`."""
         start, end, ranges = max(piece.start, after + b"\0"), piece.end, self._ranges
 
-        def add(changes: list[Change]) -> None:
+        def add(changes: list[_Change]) -> None:
             changes = [c for c in changes if c[2] <= at_us and start <= c[0] < end]
             take(changes if ranges is None else [c for c in changes if c[0] in ranges])
 
@@ -188,20 +235,30 @@ class PlanReader:
                 if each.name.last_us > since_us:
                     slices.append(each)
                 if len(slices) == SEGMENTS_AT_ONCE:
-                    await asyncio.to_thread(add, await self.changes(piece, slices, read))
+                    await asyncio.to_thread(add, await self._read(piece, slices, read, is_undo))
                     slices = []
         if slices:
-            await asyncio.to_thread(add, await self.changes(piece, slices, read))
+            await asyncio.to_thread(add, await self._read(piece, slices, read, is_undo))
 
-    async def changes(
-        self, piece: Piece, slices: list[Slice], read: _ReadSlice | None = None
-    ) -> list[Change]:
-        """Return all changes in some slices of a piece, in their order, or what `read` takes from each slice."""
-        found = await asyncio.gather(*map(read or self._slice, slices), return_exceptions=True)
-        changes: list[Change] = []
+    async def changes(self, piece: Piece, slices: list[Slice]) -> list[Change]:
+        """Return all changes in some slices of a piece, in their order."""
+        return await self._read(piece, slices, self._slice, False)
+
+    async def _read(
+        self,
+        piece: Piece,
+        slices: list[Slice],
+        read: Callable[[Slice], Awaitable[list[_Change]]],
+        is_undo: bool,
+    ) -> list[_Change]:
+        found = await asyncio.gather(*map(read, slices), return_exceptions=True)
+        changes: list[_Change] = []
         for (key, name, _, _), each in zip(slices, found, strict=True):
             if isinstance(each, BaseException):
-                times = name.first_us, name.last_us if read else min(name.last_us, self._plan.at_us)
+                times = (
+                    name.first_us,
+                    name.last_us if is_undo else min(name.last_us, self._plan.at_us),
+                )
                 self._on_loss(lost_changes(piece.start, piece.end, *times, _reason(key, each)))
             else:
                 changes += each

@@ -13,7 +13,7 @@ from datamodel.catalog.backups.times import end_of_millisecond_us
 from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
-from proto.wire.archive_messages import ArchiveReport, AskArchive
+from proto.wire.archive_messages import ArchiveReport, AskArchive, Watermark
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.groups import GroupClient
 
@@ -32,11 +32,16 @@ class Rounds:
         self._asking = asyncio.Semaphore(ASKING_MAX)
 
     async def reports(
-        self, groups: list[int], at_us: int, timeout_s: float = float("inf")
+        self,
+        groups: list[int],
+        at_us: int,
+        timeout_s: float = float("inf"),
+        watermark: Watermark | None = None,
     ) -> dict[int, ArchiveReport]:
         """Let partitions archive everything up to now and pass `at_us`. Return the reports that come in time."""
         deadline = asyncio.get_running_loop().time() + timeout_s
-        answers = await asyncio.gather(*(self._ask(group, at_us, deadline) for group in groups))
+        requests = (AskArchive(0, group, at_us, watermark=watermark) for group in groups)
+        answers = await asyncio.gather(*(self._ask(each, deadline) for each in requests))
         return {group: each for group, each in zip(groups, answers, strict=True) if each}
 
     async def present_us(
@@ -58,12 +63,12 @@ class Rounds:
             await self.reports(groups, at_us, timeout_s / 2)
         return at_us
 
-    async def _ask(self, group: int, at_us: int, deadline: float) -> ArchiveReport | None:
+    async def _ask(self, request: AskArchive, deadline: float) -> ArchiveReport | None:
         async with self._asking:
             timeout_s = min(ASK_TIMEOUT_S, deadline - asyncio.get_running_loop().time())
             if timeout_s <= 0:
                 return None
-            answer = await self._client.request(AskArchive(0, group, at_us), timeout_s)
+            answer = await self._client.request(request, timeout_s)
         return answer if isinstance(answer, ArchiveReport) else None
 
 

@@ -73,6 +73,8 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
         backlogs=[_backlog(region, replies, now_us) for region in replication.peers],
     )
     _add_deletions(proof, replies)
+    if is_covered and all(written := [each.written_us or 0 for each in reports]):
+        proof.written_us = max(written, default=0)
     members = members_of(replication)
     if (own := members.pop(replication.region, None)) is not None:
         proof.replica_id, proof.state = own.replica_id, own.state

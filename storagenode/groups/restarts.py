@@ -90,6 +90,7 @@ def with_new_history(
     """
     if state.feed_enabled:
         return replace(state, feed_position=_next_step(state.feed_position, RECOVERY_SHIFT)), []
+    state = replace(state, written_us=None)  # lost writes may live on in other regions
     feed, position = replace(state.feed, recoveries=state.feed.recoveries + 1), state.feed_position
     if feed.archived is not None:
         feed = replace(feed, archived=replace(feed.archived, is_broken=True))

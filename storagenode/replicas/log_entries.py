@@ -227,7 +227,9 @@ class ReplicaState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         past_splits: Parts of the range that went to others, in the order of time.
         is_estimated: Whether the counters rest on a split's estimate, until the partition is recounted.
         is_copy: Whether this replica came from a snapshot, and no scrub has found all voters the same since. It may
-            then share a wrong record with its source. This alone differs between the replicas of a partition.
+            then share a wrong record with its source. It differs between the replicas of a partition.
+        written_us: No write that this region made here is later; None if that is unknown, until the next entry.
+            It is only a bound, and may differ between the replicas too.
     """
 
     version: int
@@ -248,6 +250,7 @@ class ReplicaState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     past_splits: list[PastSplit] = []
     is_estimated: bool = False
     is_copy: bool = False
+    written_us: int | None = None
 
 
 class AppliedState(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -60,7 +60,7 @@ from storagenode.replicas.splits import (
 )
 from storagenode.replicas.stats import Sender, stats_reply
 from storagenode.replicas.status import ReplicaStatus
-from storagenode.replicas.versions import forgetting_mutations, versioned_mutations
+from storagenode.replicas.versions import forgetting_mutations, versioned_mutations, written_after
 from storagenode.transactions.transaction_state import Transactions
 
 log = logging.getLogger(__name__)
@@ -90,7 +90,7 @@ class Replica:
         size_bytes: Their size by DynamoDB's rule.
         index_sizes: Count and bytes of the entries of each local index in turn.
         is_estimated: Whether these three rest on a split's estimate.
-        is_copy: See `ReplicaState`.
+        is_copy, written_us: See `ReplicaState`.
         feed: State of the change feed.
         feed_position: Position of its newest record.
         expiry_floor: No note of expiry has a smaller engine key. The expirer raises it behind what it has deleted.
@@ -181,7 +181,7 @@ class Replica:
         self.feed_position = state.feed_position
         self.flushed_feed_position = state.feed_position
         self._woke_with = (state.feed_position, state.feed)
-        self.timestamp = state.timestamp
+        self.timestamp, self.written_us = state.timestamp, state.written_us
         self.memory = RequestMemory(state.requests, int(self._environment.now() * 1_000_000))
         self.records_all = state.feed_enabled
         self.configuration = configuration
@@ -238,6 +238,7 @@ class Replica:
             self.past_splits,
             self.is_estimated,
             self.is_copy,
+            self.written_us,
         )
         return Capture(self.applied_index, self.applied_term, self.configuration, state)
 
@@ -317,7 +318,7 @@ class Replica:
         self.is_estimated = entry.is_estimated
         assert entry.feed_position == self.feed_position + recorded, "feed records are missing"
         self.feed_position = entry.feed_position
-        self.timestamp = timestamp
+        self.timestamp, self.written_us = timestamp, written_after(entry, self.written_us)
         if recorded:
             kept = RECORDS_KEPT if self.records_all else 0
             self.feed, records = recorded_changes(self.group_id, self.feed, entry, recorded, kept)

@@ -54,6 +54,7 @@ class Measured(Sends, Protocol):
     index_sizes: list[int]
     sources: dict[int, FeedBatch]
     feed: FeedState
+    written_us: int | None
     tally: DeletionTally
     repair_waits: dict[str, str]
 
@@ -84,7 +85,9 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         unsent,
         sending,
         of.indexed,
-        RepairReport(of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits)),
+        RepairReport(
+            of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits), of.written_us
+        ),
         deletions=_deletions(of.tally, of.feed) if of.feed.is_global else None,
     )
 

@@ -23,6 +23,7 @@ from datamodel.catalog.regions import region_number
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp
+from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.region_messages import RegionRule, Version
 from storagenode.engines.engine import DATA, DELETED, Mutation, View
 from storagenode.replicas.deletion_tally import DeletionTally
@@ -134,6 +135,14 @@ def versioned_mutations(
         mutations.append((DELETED + key, deletion_record(version, stored_us)))
         tally.add(key, stored_us or version[0])
     return mutations
+
+
+def written_after(entry: Entry, written_us: int | None) -> int:
+    """Return `ReplicaState.written_us` after an entry, given its value before."""
+    for outcome in entry.outcomes:
+        if outcome.mutations and outcome.cause != CAUSE_REGION:
+            return entry.timestamp
+    return entry.timestamp if written_us is None else written_us
 
 
 def forgetting_mutations(keys: Collection[bytes], tally: DeletionTally) -> list[Mutation]:

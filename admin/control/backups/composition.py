@@ -20,6 +20,7 @@ from admin.control.backups.strong_tables.staging import Staging
 from admin.control.backups.sweeper import Sweeper
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
+from admin.control.regions.survey import ReplicaSurvey
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.job_kinds import CREATE_BACKUP, IMPORT_TABLE, RESTORE_TABLE, JobKind
 from datamodel.catalog.rows import JobRow
@@ -54,19 +55,21 @@ class Backups(Feature):
         self.home = home = Home(platform.archive_store, region, lambda: client.cluster_id)
         self.deletes = Deletes(home, platform.now, platform.registry)
         self.publisher = Publisher(home, self.deletes, wall_clock)
+        survey = ReplicaSurvey(catalog, client, context.peers, wall_clock)
         self.reconciler = ArchiveReconciler(
             catalog,
             client,
             partitions,
             home,
             self.publisher,
+            survey,
             wall_clock,
             platform.random_bytes,
             interval_s,
             platform.registry,
         )
         self.cuts = Cuts(catalog.view, self.reconciler, home, wall_clock)
-        self.moments = Moments(catalog, self.reconciler, platform.now, wall_clock)
+        self.moments = Moments(catalog, self.reconciler, survey, platform.now, wall_clock)
         self.loads = Loads(
             catalog, client, partitions, wall_clock, on_demand_partitions, split_bytes
         )

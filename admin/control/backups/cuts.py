@@ -22,7 +22,7 @@ from runtime.archive.listing import idle_windows, read_backup, read_progress
 from runtime.archive.losses import shown_time
 from runtime.archive.plans import WindowReader
 from runtime.archive.ranges import KeyRanges
-from runtime.archive.reading import Difference, PlanReader, Throttle
+from runtime.archive.reading import ByStamps, Difference, PlanReader, Throttle
 from runtime.archive.versions import Versions, read_versions
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
@@ -256,7 +256,12 @@ class Cuts:
         return found
 
     async def differences(
-        self, since: Moment, until: Moment, after: bytes = b"", ranges: KeyRanges | None = None
+        self,
+        since: Moment,
+        until: Moment,
+        after: bytes = b"",
+        ranges: KeyRanges | None = None,
+        by_stamps: ByStamps | None = None,
     ) -> AsyncGenerator[list[Difference], None]:
         """Yield the items written after one fixed moment and up to another, in key order. Raises `Lost`."""
         if since.folder != until.folder:
@@ -266,7 +271,7 @@ class Cuts:
             until, await self.plan(until, since.at_us, ranges), None, None, ranges
         )
         try:
-            async for differences in reader.differences(since.at_us, after):
+            async for differences in reader.differences(since.at_us, after, by_stamps):
                 self._check_key(until)
                 yield differences
         except Damaged as error:

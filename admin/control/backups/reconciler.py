@@ -22,16 +22,18 @@ from admin.control.backups.home import Home
 from admin.control.backups.publisher import Publisher, window_of
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
+from admin.control.regions.survey import ReplicaSurvey
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
 from datamodel.catalog.backups.times import AHEAD_US_MAX, spoiled_at
+from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
 from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from proto.wire.archive_messages import ArchiveReport
+from proto.wire.archive_messages import ArchiveReport, Watermark
 from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
 from runtime.archive.rounds import Rounds, newest_us
 from runtime.cluster.catalog import (
@@ -51,6 +53,8 @@ log = logging.getLogger(__name__)
 
 OPENING_S: Final = (0.0, 0.01, 0.03, 0.1, 0.2)
 """Pauses between further rounds of a window that has no time to offer yet: small tables need no longer."""
+WATERMARK_S: Final = 1.5
+"""How long a global table's round waits for other regions' proofs. After that it has no watermark."""
 WRITE_ATTEMPTS: Final = 5
 FENCED: Final = "a conversion has fenced the table"
 
@@ -93,6 +97,7 @@ class ArchiveReconciler(Reconciler):
         partitions: PartitionLifecycle,
         home: Home,
         publisher: Publisher,
+        survey: ReplicaSurvey,
         wall_clock: Callable[[], float],
         random_bytes: Callable[[int], bytes],
         interval_s: float,
@@ -106,6 +111,7 @@ class ArchiveReconciler(Reconciler):
             partitions: Sends them their rules.
             home: Where the cluster writes.
             publisher: Writes the progress there.
+            survey: Gives the watermarks of global tables.
             wall_clock: Unix seconds.
             random_bytes: For the names of windows.
             interval_s: Seconds between two rounds.
@@ -117,6 +123,7 @@ class ArchiveReconciler(Reconciler):
         self._partitions = partitions
         self._home = home
         self._publisher = publisher
+        self._survey = survey
         self._wall_clock = wall_clock
         self._random_bytes = random_bytes
         self._rounds = Rounds(client)
@@ -162,7 +169,7 @@ class ArchiveReconciler(Reconciler):
 
         async def advance(table_id: int) -> None:
             with suppress(NotYet, CatalogUnavailable, WriteConflict):
-                await self.advance(table_id)
+                await self.advance(table_id, watermark=await self._watermark(table_id))
 
         await asyncio.gather(*map(advance, sorted(ids)))
         for table_id in [each for each in self._locks if each not in view.tables_by_id]:
@@ -174,6 +181,17 @@ class ArchiveReconciler(Reconciler):
             table = view.tables_by_id.get(row.table_id)
             if row.period_days and table is not None and not has_items_elsewhere(table):
                 self._lag.labels(row.table_name).set_function(self._lag_of(row.table_id))
+
+    async def _watermark(self, table_id: int) -> Watermark | None:
+        view = self._catalog.view
+        table = view.tables_by_id.get(table_id)
+        if table is None or table.replication is None:
+            return None
+        silent = {name for name, each in states(view.settings, Watch).items() if each.silent_ms}
+        if silent.intersection(table.replication.peers):
+            return None  # asking would only hold up the round
+        found = await self._survey.watermark(table, WATERMARK_S)
+        return found if isinstance(found, Watermark) else None
 
     def forget(self) -> None:
         """Drop the cached progress, because another admin writes it now."""
@@ -215,12 +233,15 @@ class ArchiveReconciler(Reconciler):
             times.append(each.newest_us)
         return max(times, default=0)
 
-    async def advance(self, table_id: int, at_us: int = 0) -> Advanced:
+    async def advance(
+        self, table_id: int, at_us: int = 0, watermark: Watermark | None = None
+    ) -> Advanced:
         """Open or close a table's window as needed, and let its partitions archive everything up to now.
 
         Args:
             table_id: The table to advance.
             at_us: A time of one partition that all others are to pass, whatever their clocks say.
+            watermark: What the partitions are to note, if the table is a global one.
 
         Raises:
             NotYet, CatalogUnavailable, WriteConflict: Try again.
@@ -229,17 +250,19 @@ class ArchiveReconciler(Reconciler):
             table = await self._keep_window(table_id)
             if table is None:
                 return Advanced(self._row(table_id))
-            advanced = await self._round(table, at_us)
+            advanced = await self._round(table, at_us, watermark)
             for pause_s in OPENING_S:
                 row = advanced.row
                 # A round can outlast the deletion of its table, after which the sweeper removes the windows.
                 if row is None or not row.windows or row.trouble or row.windows[-1].latest_us:
                     break
                 await asyncio.sleep(pause_s)
-                advanced = await self._round(table, max(at_us, advanced.newest_us))
+                advanced = await self._round(table, max(at_us, advanced.newest_us), watermark)
             return advanced
 
-    async def prompt(self, table_id: int, at_us: int = 0) -> int:
+    async def prompt(
+        self, table_id: int, at_us: int = 0, watermark: Watermark | None = None
+    ) -> int:
         """Let a table's partitions archive everything up to now and pass `at_us`. Return `Advanced.newest_us`.
 
         Nothing is published or written to the catalog, so any admin may call this.
@@ -248,7 +271,7 @@ class ArchiveReconciler(Reconciler):
         if table is None:
             return 0
         groups = [row.group for row in self._catalog.view.partitions(table_id)]
-        return newest_us(table, await self._rounds.reports(groups, at_us))
+        return newest_us(table, await self._rounds.reports(groups, at_us, watermark=watermark))
 
     async def offered(self, moment: Moment) -> Window | None:
         """Return the window of a fixed moment as its table's row has it. Raises `CatalogUnavailable`."""
@@ -348,9 +371,11 @@ class ArchiveReconciler(Reconciler):
 
     # --- rounds ---
 
-    async def _round(self, table: TableDescription, at_us: int) -> Advanced:
+    async def _round(
+        self, table: TableDescription, at_us: int, watermark: Watermark | None
+    ) -> Advanced:
         groups = [row.group for row in self._catalog.view.partitions(table.table_id)]
-        reports = await self._rounds.reports(groups, at_us)
+        reports = await self._rounds.reports(groups, at_us, watermark=watermark)
         present = self._catalog.view.tables_by_id.get(table.table_id, table)
         if present.is_fenced or has_items_elsewhere(present):
             # The reports' times may be later than writes that the other cluster has taken.

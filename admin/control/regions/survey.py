@@ -20,11 +20,13 @@ from admin.control.regions.verdicts import (
     judge,
     judged_members,
 )
+from admin.control.regions.watermarks import watermark_of
 from datamodel.catalog.global_tables.repairs import with_old_items_admitted, with_repair_requested
 from datamodel.catalog.global_tables.watching import disagreements
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.admin_pb2 import ReplicaVerdict
 from proto.replication_pb2 import Proof
+from proto.wire.archive_messages import Watermark
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.copies import APART_REASON
@@ -53,6 +55,7 @@ class ReplicaSurvey:
     ) -> None:
         self._catalog, self._client, self.peers = catalog, client, peers
         self._wall_clock = wall_clock
+        self._watermarking = asyncio.Semaphore(CALLS_MAX)
 
     async def verdicts(
         self, table_name: str = "", timeout_s: float = TIMEOUT_S
@@ -102,6 +105,26 @@ class ReplicaSurvey:
         answers = {region: await self._proof(region, table)}
         verdicts = judge(table_name, table.replication, answers, {})
         return next(each.state for each in verdicts if each.region == region)
+
+    async def watermark(
+        self, table: TableDescription, timeout_s: float = TIMEOUT_S
+    ) -> Watermark | str:
+        """Return a fresh watermark of this region's replica of a global table, or why there is none."""
+        replication, asked_us = table.replication, int(self._wall_clock() * 1_000_000)
+        assert replication is not None, "it is a global table"
+        answers: dict[str, Proof | str] = {
+            region: f"{region} does not answer in time"
+            for region, member in judged_members(replication).items()
+            if region == replication.region or not member.has_ended
+        }
+
+        async def ask(region: str) -> None:
+            answers[region] = await self._proof(region, table)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s), self._watermarking:
+                await asyncio.gather(*map(ask, answers))
+        return watermark_of(replication, answers, self._catalog.view.settings, asked_us)
 
     async def _proof(self, region: str, table: TableDescription) -> Proof | str:
         assert table.replication is not None, "it is a global table"

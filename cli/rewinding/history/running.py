@@ -22,6 +22,7 @@ from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines, version_json, version_text
 from cli.rewinding.history.versions import (
     NoSuchVersion,
+    check_listed,
     described,
     item_of,
     nanoseconds_of,
@@ -75,10 +76,12 @@ class _Command:
         time_ns = 0 if typed is None else self._time_ns(typed)
         time_us = time_ns // 1000
         past = Past(find_admin(flags, self.environment)[0])
+        # Times are shown rounded up, so a version that is shown at a time may be a millisecond older.
+        since_us = max(0, time_us - 1000)
+        pages = past.history(flags.table, key, since_us)
         if flags.put_back is not None:
-            return self._put_back(key, past.history(flags.table, key, time_us), time_ns)
-        # Times are shown rounded up, so a version that is shown at `--since` may be a millisecond older.
-        return self._list(key, past.history(flags.table, key, max(0, time_us - 1000)))
+            return self._put_back(key, pages, time_ns, since_us)
+        return self._list(key, pages)
 
     def tell(self, text: str) -> None:
         tell(self.err, text)
@@ -108,11 +111,13 @@ class _Command:
                 print(version_text(version, is_full=flags.full), file=out, flush=True)
         return INCOMPLETE if first.trouble else 0
 
-    def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_ns: int) -> int:
+    def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_ns: int, since_us: int) -> int:
         flags, first = self.flags, next(pages)
         if at_ns // 1000 > max(first.until_us, self.now_ms * 1000):
             raise NoSuchVersion(f"{flags.put_back} is in the future")
         newest, wanted = version_at(chain([first], pages), at_ns)
+        if first.is_global:
+            check_listed(wanted, at_ns, since_us)
         if newest.digest == wanted.digest and not first.trouble:
             self._show(["The item is already as it was then."], "unchanged")
             return 0
@@ -144,7 +149,7 @@ class _Command:
             if flags.json:
                 self._show([], "left_alone")
             return INCOMPLETE
-        undo = time_of(first.until_us // 1000 * 1000)
+        undo = time_of(newest.time_us if first.is_global else first.until_us // 1000 * 1000)
         lines = [
             "Put the item back:" if wanted.item else "Deleted the item, which was absent then:",
             *changes,

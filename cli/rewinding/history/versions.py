@@ -48,7 +48,7 @@ def described(pages: Iterable[ItemHistory]) -> Iterator[Version]:
         event: Event
         if version.begins_window:
             event = "earliest" if before is None else "after_gap"
-        elif old is None or new is None:
+        elif (old is None) != (new is None):
             event = "deleted" if new is None else "created"
         else:
             event = "changed" if found else "unchanged"
@@ -72,6 +72,20 @@ def version_at(pages: Iterable[ItemHistory], at_ns: int) -> tuple[ItemVersion, I
                 return newest, version
     hint = "" if oldest is None else f"; the next that it has is {time_of(oldest.time_us)}"
     raise NoSuchVersion(f"the table's archive does not have that time{hint}")
+
+
+def check_listed(version: ItemVersion, at_ns: int, since_us: int) -> None:
+    """Raise `NoSuchVersion` unless a time names a version as the list shows it.
+
+    Between two versions of this region, a global table may have had one that never came here. `since_us` is the
+    time from which the history was read.
+    """
+    is_cut_off = version.begins_window and version.time_us <= since_us
+    if is_cut_off or at_ns > -(-version.time_us // 1000) * 10**6:
+        raise NoSuchVersion(
+            "the table has other regions, so this region's history does not prove what the item was at that time."
+            " Give the time of a version, as the list shows it"
+        )
 
 
 def _nanoseconds(version: ItemVersion, newer_ns: int) -> int:

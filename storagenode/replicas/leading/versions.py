@@ -21,6 +21,7 @@ from storagenode.feed.repair_state import doubted_upto_us
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
+from storagenode.replicas.leading.unchanged import record_unchanged
 from storagenode.replicas.log_entries import TIMED_VERSION
 from storagenode.replicas.versions import Deletion, deleted_version, stored_version
 
@@ -159,8 +160,7 @@ class LeaderVersions(EntryPart):
             effect = evaluate(actions, read, recorder=recorder, indexing=indexing, is_decided=True)
         if isinstance(effect, Effect):
             effect.versions = versions
-            # Record no change for an unchanged item: regions send each other only their own writes.
-            effect.changes = [change for change in effect.changes if not change.is_same]
+            record_unchanged(effect, self._owner.feed.archived)
             if any(each is not NO_FAILURE for each in reasons):
                 effect.reasons = reasons
         return effect, rests_on

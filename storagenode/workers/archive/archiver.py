@@ -17,7 +17,7 @@ import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -36,6 +36,7 @@ from storagenode.feed.records import decode_decided_record, read_feed_as
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.workers.archive.base_copies import BaseCopies, is_due
+from storagenode.workers.archive.origins import Watermarks, origin_of
 from storagenode.workers.archive.uploads import Uploads
 
 log = logging.getLogger(__name__)
@@ -55,6 +56,8 @@ NO_STORE: Final = "its storage node has no --backup-store"
 UNFILLED: Final = "it waits for its items from another region"
 LOCKED: Final = "its storage node lacks the secret of the table's key"
 FOREIGN: Final = "the archive belongs to the cluster that this one is a copy of"
+
+_Foreign: TypeAlias = dict[int, tuple[int, str]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,6 +165,7 @@ class _Archive:
         self._is_copying = False
         self._trouble = ""
         self._segment = ""
+        self._watermarks = Watermarks()
         self._wake = asyncio.Event()
         # For each waiter on the next round: signals that its log entry is committed, and that it has ended.
         self._asking: list[tuple[asyncio.Future[None], asyncio.Event]] = []
@@ -180,6 +184,8 @@ class _Archive:
         replica = self.replica
         if replica.status.is_leading:
             replica.deciding.follow(request.at_us)
+            if request.watermark is not None:
+                self._watermarks.add(replica.feed_position, request.watermark)
         confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         asking = confirmed, asyncio.Event()
         self._asking.append(asking)
@@ -247,10 +253,10 @@ class _Archive:
         position = replica.feed_position
         closed_us = replica.transactions.closed_us(replica.timestamp)
         while self._stands.position < position:
-            changes = await self._read_changes(position)
+            changes, foreign = await self._read_changes(position)
             if not changes:
                 return
-            await self._write_segment(changes, position, closed_us)
+            await self._write_segment(changes, foreign, position, closed_us)
         self._stands = replace(self._stands, closed_us=max(closed_us, self._stands.closed_us))
 
     def _is_too_far_behind(self) -> bool:
@@ -320,29 +326,34 @@ class _Archive:
             log.warning("the archive may get a gap", extra=extra)
         self._is_broken = True
 
-    async def _read_changes(self, upto: int) -> list[DecidedRecord]:
+    async def _read_changes(self, upto: int) -> tuple[list[DecidedRecord], _Foreign]:
         """A segment's worth of the changes that the store lacks; none if they are not wanted any more."""
         changes: list[DecidedRecord] = []
+        foreign: _Foreign = {}
         size, at = 0, self._stands.position
         engine, group = self._dependencies.engine, self.replica.group_id
         while at < upto and size < SEGMENT_BYTES:
             newest = self.replica.feed_position
             await asyncio.sleep(0)
             if not self.is_wanted():
-                return []
+                return [], {}
             written = self.replica.feed_position - newest
             last = min(at + SLICE_RECORDS + CATCH_UP_FACTOR * written, upto)
+            rules, owned = self.replica.feed.rules, (self.replica.start, self.replica.end)
+            rule = None if rules is None else rules.replication
             for record in read_feed_as(decode_decided_record, engine, group, at, last):
+                if origin := origin_of(engine, record, rule, owned):
+                    foreign[len(changes)] = origin
                 changes.append(record)
                 size += len(record.key) + len(record.new or b"")
                 size += len(record.old or b"") if record.has_undo else 0
                 at = record.position
                 if size >= SEGMENT_BYTES:
                     break
-        return changes
+        return changes, foreign
 
     async def _write_segment(
-        self, records: list[DecidedRecord], position: int, closed_us: int
+        self, records: list[DecidedRecord], foreign: _Foreign, position: int, closed_us: int
     ) -> None:
         """Write changes; the feed up to `position` has all that are not later than `closed_us`."""
         changes = [(each.key, each.new, each.decided_us or each.timestamp) for each in records]
@@ -357,9 +368,11 @@ class _Archive:
         group = self.replica.group_id
         folder = self._stands.folder
         key = name.key(folder, group)
+        watermarks = self._watermarks.of_segment(after, upto)
         await self._dependencies.uploads.put(
-            "changes", folder, key, Segment(after, changes, group, undo)
+            "changes", folder, key, Segment(after, changes, group, undo, foreign, watermarks)
         )
+        self._watermarks.drop(upto)
         self._segment = key
         size = sum(len(key) + len(body or b"") for key, body, _ in changes)
         changed_bytes = self._stands.changed_bytes + size

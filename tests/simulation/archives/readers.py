@@ -96,7 +96,7 @@ class Readers:
 
         async def read(cuts: Cuts) -> None:
             async for differences in cuts.differences(since, until):
-                for key, old, new, time_us in differences:
+                for key, old, new, time_us, _ in differences:
                     if (
                         reading.items.pop(key, None) != old
                         or not since.at_us < time_us <= until.at_us

@@ -6,10 +6,12 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.reconciler import ArchiveReconciler
+from admin.control.regions.survey import ReplicaSurvey
 from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window, row_name
 from datamodel.catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
 from datamodel.catalog.cluster_backups.wording import time_text
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
+from proto.wire.archive_messages import Watermark
 from runtime.cluster.catalog import CatalogClient
 
 WAIT_S: Final = 30.0
@@ -35,11 +37,13 @@ class Moments:
         self,
         catalog: CatalogClient,
         reconciler: ArchiveReconciler,
+        survey: ReplicaSurvey,
         now: Callable[[], float],
         wall_clock: Callable[[], float],
     ) -> None:
         self._catalog = catalog
         self._reconciler = reconciler
+        self._survey = survey
         self._now = now
         self._wall_clock = wall_clock
 
@@ -74,6 +78,33 @@ class Moments:
         if moment is None or not moment.is_fixed:
             raise NoSuchMoment(why_not_offered(row, at_ms, self._now_ms()))
         return moment
+
+    async def complete(
+        self, table: TableDescription, until: Moment
+    ) -> tuple[Moment, Watermark | None]:
+        """Return a moment that has all regions' writes up to another, and the proof; None for a regional table.
+
+        Every partition has noted that watermark by then, so the writes of a rewind can be undone in their turn.
+        """
+        deadline = self._now() + WAIT_S
+        while table.replication is not None:
+            found = await self._survey.watermark(table)
+            if isinstance(found, str):
+                reason = found
+            elif found.complete_us < until.at_us:
+                reason = "behind: it lacks changes, or another region's clock is slow"
+            elif await self._reconciler.prompt(table.table_id, watermark=found):
+                return await self.at(table, await self.present_ms([table])), found
+            else:
+                reason = "unproven: a partition does not answer"
+            if self._now() >= deadline:
+                raise NoSuchMoment(
+                    f"table {table.name} may lack writes of other regions here, which a rewind would overwrite."
+                    f" Wait until `quorate regions` shows it up to date. It is {reason}"
+                )
+            await asyncio.sleep(ASK_AGAIN_S)
+            table = self._catalog.view.tables_by_id.get(table.table_id, table)
+        return until, None
 
     async def windows(self, table: TableDescription) -> list[Window]:
         """Return the windows that a table offers, the oldest first."""

@@ -26,10 +26,12 @@ from datamodel.items.key_encoding import (
     check_key,
     check_partition_value,
     collection_range,
+    decode_key,
     encode_key,
 )
 from proto import admin_pb2
 from runtime.archive.ranges import KeyRanges
+from runtime.archive.reading import ByStamps, Difference
 from runtime.archive.versions import Version
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.key_gate import key_refusal
@@ -127,7 +129,7 @@ class PastReads:
     async def changes(
         self, request: admin_pb2.ReadChangesRequest, context: Any
     ) -> AsyncIterator[admin_pb2.ItemChanges]:
-        """Stream the items that were written between two times, as they were at both."""
+        """Stream the items that were written between two times, in any region, as the table had them at both."""
         async with _serving(self._streams, context):
             table, ranges = await self._open(
                 request.table_name, request.table_id, request.partition_keys
@@ -137,15 +139,15 @@ class PastReads:
             if since.at_us > until.at_us:
                 times = time_text(request.since_ms), time_text(request.until_ms)
                 raise ValidationError(f"the start {times[0]} is later than the end {times[1]}")
-            reading = self._cuts.differences(since, until, request.after, ranges)
+            arrived, watermark = await self._moments.complete(table, until)
+            by_stamps = ByStamps(until.at_us, watermark)
+            reading = self._cuts.differences(since, arrived, request.after, ranges, by_stamps)
             async with aclosing(reading) as batches:
                 async for batch in batches:
                     for page in _pages(
                         batch, lambda each: len(each.old or b"") + len(each.new or b"")
                     ):
-                        yield admin_pb2.ItemChanges(
-                            changes=[admin_pb2.ItemChange(**each._asdict()) for each in page]
-                        )
+                        yield admin_pb2.ItemChanges(changes=[_change(table, each) for each in page])
 
     async def item_history(
         self, request: admin_pb2.ReadItemHistoryRequest, context: Any
@@ -154,7 +156,10 @@ class PastReads:
         async with _serving(self._short_calls, context):
             table, key = await self._open_item(request)
             page = admin_pb2.ItemHistory(
-                table_id=table.table_id, uuid=table.uuid, replica_uuids=_replica_uuids(table)
+                table_id=table.table_id,
+                uuid=table.uuid,
+                replica_uuids=_replica_uuids(table),
+                is_global=table.replication is not None,
             )
             until_us = request.until_us
             if not until_us:
@@ -297,6 +302,15 @@ def _decoded(text: str) -> Any:
         raise ValidationError("a key is not JSON") from None
 
 
+def _change(table: TableDescription, of: Difference) -> admin_pb2.ItemChange:
+    change = admin_pb2.ItemChange(key=of.key, old=of.old, new=of.new, time_us=of.time_us)
+    if of.unproven is not None:
+        # A caller that does not know these fields finds nothing to undo.
+        change.old, change.region = change.new, of.unproven
+        change.unproven_key = json.encode(decode_key(table.key_schema, of.key))
+    return change
+
+
 def _shown(version: Version, *, begins_window: bool = False) -> admin_pb2.ItemVersion:
     body = version.body
     return admin_pb2.ItemVersion(
@@ -318,6 +332,7 @@ def _described(table: TableDescription) -> admin_pb2.PastTable:
         sort_name=schema.sort_name,
         sort_type=schema.sort_type,
         replica_uuids=_replica_uuids(table),
+        dates_by_stamps=True,
     )
 
 

@@ -125,7 +125,7 @@ function Differences({ older, newer, isWhole }) {
 
 function eventOf(version, before, hasMore) {
   if (version.begins_window) return before || hasMore ? "afterGap" : "earliest";
-  if (!version.item) return "deleted";
+  if (!version.item) return before && !before.item ? "unchanged" : "deleted";
   if (!before) return "unknown";
   if (!before.item) return "created";
   return before.digest === version.digest ? "unchanged" : "changed";
