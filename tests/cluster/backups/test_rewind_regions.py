@@ -4,7 +4,7 @@ import json
 
 from tests.cluster.backups.mistakes import TIMEOUT_S, now
 from tests.cluster.harness import wait_until
-from tests.cluster.regions import THERE, running_regions
+from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.support.keyed_tables import definition, keep_history, settled
 
 TABLE = "orders"
@@ -33,7 +33,9 @@ def rewind(region, *flags):
 
 def test_the_writes_that_a_region_got_late_stay_in_all_regions(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    with running_regions(tmp_path) as regions:
+    store = "--backup-store", str(tmp_path / "backups")
+    (tmp_path / "backups").mkdir()
+    with running_regions(tmp_path, flags=(*ONE_NODE, *store)) as regions:
         away, other = regions
         client = away.region_client()
         client.create_table(**definition(TABLE))
@@ -60,7 +62,7 @@ def test_the_writes_that_a_region_got_late_stay_in_all_regions(tmp_path, monkeyp
         wait_until(is_proven, TIMEOUT_S, "up to date", 1.0)
 
         code, counts, shown = rewind(away, "--to", before, "--yes")
-        assert (code, counts) == (3, {"unproven": 5}), shown
+        assert (code, counts) == (3, {"unproven": 5}), shown["failure"]
         named = {each["key"]["pk"]["S"]: each["reason"] for each in shown["unproven"]}
         assert named == dict.fromkeys(OLD, f"written in {THERE}")
         # Nor is one item deleted because it had not come here yet.

@@ -127,7 +127,7 @@ def test_a_write_that_lost_here_is_not_undone_and_a_region_that_is_cut_off_refus
     play(script)
 
 
-def test_regions_in_step_rewind_all_writes_and_undo_that():
+def test_regions_in_step_rewind_all_writes_go_on_anywhere_and_undo_that():
     def script(scene):
         then, to_ms = dict(scene.items), scene.moment()
         scene.write(scene.a, stays=2)  # at once: only the writes of other regions need a watermark
@@ -136,6 +136,7 @@ def test_regions_in_step_rewind_all_writes_and_undo_that():
         scene.delete(scene.a, "remembered")
         done = scene.rewind(scene.a, to_ms, code=0, changed=2, deleted=1, brought_back=1)
         scene.agree(items=then)
+        scene.rewind(scene.b, to_ms, "--until", done.shown["until"], code=0, back_already=4)
         undo = "--to", done.shown["undo_to"]
         scene.rewind(scene.a, 0, *undo, code=0, changed=2, deleted=1, brought_back=1)
         scene.agree()
