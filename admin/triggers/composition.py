@@ -17,6 +17,7 @@ from admin.triggers.status import TriggerMetrics, describe_triggers, given_up
 from datamodel.catalog.rows import TableRow
 from datamodel.catalog.triggers.rows import (
     STREAM_ENDED,
+    STREAM_ENDED_WITH_LOSS,
     WAITS,
     DestinationRow,
     MappingRow,
@@ -127,7 +128,7 @@ class TriggersFeature(Feature):
         held_up = (
             each
             for each in describe_triggers(self._context)
-            if each.problem not in ("", CALL_FAILED, STREAM_ENDED)
+            if each.problem not in ("", CALL_FAILED, STREAM_ENDED, STREAM_ENDED_WITH_LOSS)
             and not each.problem.startswith(WAITS)
         )
         return [f"{each.table_name} to {each.target}: {each.problem}" for each in held_up]

@@ -4,13 +4,14 @@ Routers write what users want into the trigger's row, and raise its `generation`
 what is in force into the trigger's `TriggerState`. An owner is in one of these states:
 
     claiming    It writes its worker's id into the `TriggerState`. If a live admin has the trigger, the owner ends.
-                Otherwise: starting, or releasing if the trigger is deleted, disabled or assigned to another admin.
+                Otherwise: starting, or releasing if the trigger is deleted or assigned to another admin, or is
+                disabled and has nothing to count (`needs_owner`).
     starting    It opens the target and loads the checkpoints. Then: delivering.
     delivering  The `Delivery` runs, and its progress is reported. If the trigger changes, loses its stream or is
                 assigned to another admin: stopping.
     stopping    Calls under way finish, and the checkpoints are stored. A mapping that has sent all of a stream
-                which a conversion has ended moves to its successor. A destination that has sent the last change
-                of a deleted strong replica is removed. Then: claiming.
+                which a conversion has ended moves to its successor. A destination that is disabled gives up the
+                rest. One that has sent the last change of a deleted strong replica is removed. Then: claiming.
     releasing   It clears the claim, or deletes the state and the checkpoints of a deleted trigger. Then it ends.
 
 After an error in any state, the owner pauses and begins again with claiming.
@@ -25,7 +26,7 @@ Invariants:
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import count
@@ -34,10 +35,10 @@ from typing import Final
 
 from admin.control.jobs import NotYet
 from admin.triggers.context import TriggerContext, TriggerError, cancel, find_trigger
-from admin.triggers.delivery.delivery import Delivery
-from admin.triggers.delivery.feeds import Feeds
+from admin.triggers.delivery.delivery import Delivery, final_positions
+from admin.triggers.delivery.feeds import ExpiredFeeds, Feeds
 from admin.triggers.delivery.sender import Sender, shown
-from admin.triggers.delivery.sources import source_of
+from admin.triggers.delivery.sources import Source, source_of
 from admin.triggers.delivery.target import Target
 from admin.triggers.functions.functions import Functions
 from admin.triggers.targets.destinations import Destination, open_destination
@@ -50,6 +51,8 @@ from datamodel.catalog.triggers.rows import (
     TriggerRow,
     TriggerState,
     WorkerRow,
+    is_in_force,
+    needs_owner,
 )
 from datamodel.services.triggers.mappings import source_arn
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, update
@@ -70,6 +73,11 @@ DRAIN_S: Final = 10.0
 
 The limit lets a destination be disabled even if it is slow, or if the table is written all the time.
 """
+ABANDON_S: Final = 10.0
+"""How long a disabled destination tries to name what it gives up, and again to release its holds.
+
+Without the first, the changes are only counted. Without the second, the partitions keep them for another day.
+"""
 LAST_CALLS_S: Final = 5.0
 """How long the calls of a deleted trigger may still take.
 
@@ -82,6 +90,13 @@ Going on only repeats some changes, whereas waiting for ever would block the han
 """
 
 _UNANSWERED: Final = (CatalogUnavailable, WriteConflict, HistoryUnavailable, NotYet)
+
+
+async def _attempt(step: Awaitable[None]) -> None:
+    """Try a step of a destination's end, which must not hold that end up."""
+    with suppress(TimeoutError, TriggerError, HistoryUnavailable):
+        async with asyncio.timeout(ABANDON_S):
+            await step
 
 
 class Owner:
@@ -120,7 +135,7 @@ class Owner:
             self.delivery.sender.waiters.notify()
 
     async def run(self) -> None:
-        """Run the trigger, and return when it is deleted, disabled or another admin's."""
+        """Run the trigger, and return when it is deleted, needs no owner, or is another admin's."""
         now = self._context.platform.now
         while True:
             try:
@@ -209,26 +224,42 @@ class Owner:
         if row is None:
             await self._context.store.clear(f"positions#{self._id}")
             await self._catalog.write([remove(self._state)])
-        elif not row.is_enabled:
-            await self._write(
-                replace(self._state, owner="", generation=row.generation, problem="", oldest_ms=0)
-            )
-        elif not self._is_chosen():
-            await self._write(replace(self._state, owner=""))
-        else:
-            with closing(self._target_of(row)) as target:
-                await self._deliver(row, target)
-            return True
-        return False
+            return False
+        state = self._state
+        if not row.is_enabled:
+            state = replace(state, generation=row.generation, problem="")
+        if not needs_owner(row, state, self._context.view.streams):
+            given_up = state.given_up + state.waiting  # nothing can send them any more
+            await self._write(replace(state, owner="", oldest_ms=0, given_up=given_up, waiting=0))
+            return False
+        if not self._is_chosen():
+            await self._write(replace(state, owner=""))
+            return False
+        if not row.is_enabled and not is_in_force(row, self._state):
+            await self._write(state)  # disabling must not wait for the table of checkpoints
+        with closing(self._target_of(row)) as target:
+            await self._deliver(row, target)
+        return True
 
     def _target_of(self, row: TriggerRow) -> Target:
         if isinstance(row, DestinationRow):
             return open_destination(self._context, row)
-        if (stream := self._context.view.streams.get((row.table_id, row.label))) is None:
-            raise TriggerError(f"Stream not found: {source_arn(row, self._context.account)}")
-        if stream.status == "ENABLING":
+        stream = self._context.view.streams.get((row.table_id, row.label))
+        if stream is not None and stream.status == "ENABLING":
             raise NotYet("the stream is being enabled")
         return MappingTarget(self._context, self._functions, row, stream)
+
+    async def _feeds_of(self, row: TriggerRow) -> Feeds:
+        """Return a trigger's feeds. Raises `TriggerError` if its stream is gone, and its end is not known."""
+        context = self._context
+        if isinstance(row, DestinationRow):
+            return Feeds(context, await source_of(context, row), row.id)
+        if (row.table_id, row.label) in context.view.streams:
+            return Feeds(context, await source_of(context, row))
+        if self._state.final_label == row.label and (finals := await final_positions(context, row)):
+            source = Source(context.admin.client, context.catalog, row.table_id, row.label)
+            return ExpiredFeeds(context, source, finals)
+        raise TriggerError(f"Stream not found: {source_arn(row, context.account)}")
 
     async def _deliver(self, row: TriggerRow, target: Target) -> None:
         """Start a delivery for this generation of the trigger, and return when it has stopped."""
@@ -236,12 +267,12 @@ class Owner:
         # A trigger without an origin has never run. A new destination is checked before its first run.
         if not self._state.origin and isinstance(target, Destination) and not await target.enable():
             return
-        feeds = Feeds(self._context, await source_of(self._context, row))
+        feeds = await self._feeds_of(row)
         delivery = Delivery(
             row, Sender(self._context, row.id, target, feeds, self._has_lease), self._versions
         )
         origin = self._state.origin or await delivery.choose_origin()
-        await delivery.load(origin)
+        await delivery.load(origin, self._state.final_label)
         # From this write on, clients see the trigger as Enabled or ACTIVE.
         await self._write(replace(self._state, origin=origin, generation=row.generation))
         self.delivery, self._state_at_start, self.has_start_failed = delivery, self._state, False
@@ -311,24 +342,30 @@ class Owner:
             with suppress(HistoryUnavailable):
                 await delivery.store()
                 break
+        if isinstance(row := self._row(), DestinationRow):
+            if not row.is_enabled:
+                # The request and the changes have the times of different clocks.
+                await _attempt(delivery.abandon(row.modified_ms / 1000 + DRAIN_S / 2))
+            if not row.is_enabled or delivery.is_finished:
+                await _attempt(delivery.release())
         await self.report()
 
     def goes_on(self, row: TriggerRow) -> bool:
         """Return whether a delivery that began with this row should keep running."""
         now, state = self._row(), self._known_state()
-        has_source = (
-            isinstance(row, DestinationRow)
-            or (row.table_id, row.label) in self._context.view.streams
-        )
+        streams = self._context.view.streams
+        has_expired = isinstance(row, MappingRow) and (row.table_id, row.label) not in streams
         may_finish = isinstance(row, DestinationRow) or self._successor(row)
         return (
             now is not None
             and now.generation == row.generation
-            and has_source
+            and self.delivery is not None
+            and self.delivery.sender.feeds.has_expired == has_expired
+            and needs_owner(row, self._state, streams)
             and state is not None
             and state.owner == self.worker
             and self._is_chosen()
-            and not (may_finish and self.delivery and self.delivery.is_finished)
+            and not (may_finish and self.delivery.is_finished)
         )
 
     async def _finish_calls(self, delivery: Delivery) -> None:
@@ -350,7 +387,7 @@ class Owner:
         """Write the delivery's state to the catalog. If that fails, the next report makes up for it."""
         if (delivery := self.delivery) is not None:
             state = delivery.report(self._state_at_start)
-            if state.oldest_ms:
+            if state.oldest_ms and delivery.row.is_enabled:
                 delivery.sender.target.note_lag(self._context.wall_clock() - state.oldest_ms / 1000)
             with suppress(*_UNANSWERED):
                 await self._write(state)
@@ -362,7 +399,10 @@ class Owner:
         if self._state.owner != self.worker:
             return
         state, row, now_ms = self._state, self._row(), self._context.now_ms()
-        if state.problem != problem:
+        if row is not None and not row.is_enabled:
+            if state.last_error != problem:  # a disabled trigger is not held up
+                state = replace(state, last_error=problem, last_error_ms=now_ms)
+        elif state.problem != problem:
             state = replace(
                 state,
                 problem=problem,

@@ -16,7 +16,7 @@ from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.strong_tables.streams import DESTINATIONS
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow
+from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow, TriggerState
 from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
 from datamodel.services.triggers.zip_users import users_among, zip_ids, zip_users
 from runtime.cluster.catalog import insert, remove, update
@@ -63,10 +63,11 @@ class TriggerReconciler(Reconciler):
             if row.table_id not in view.tables_by_id:
                 table = await self._catalog.fetch_table(row.table_name)
                 if table is None or table.table_id != row.table_id:
+                    waiting = view.rows(TriggerState).get(row.id, TriggerState(row.id)).waiting
                     await self._catalog.write([remove(row)])
                     log.info(
                         "a streaming destination was removed because its table is gone",
-                        extra={"table": row.table_name, "arn": row.arn},
+                        extra={"table": row.table_name, "arn": row.arn, "waiting": waiting},
                     )
         fed = {row.table_id for row in view.rows(DestinationRow).values() if row.is_enabled}
         for table in list(view.tables.values()):

@@ -42,6 +42,8 @@ def _describe(context: TriggerContext, row: TriggerRow) -> admin_pb2.Trigger:
         delivered=state.delivered,
         failures=state.failures,
         given_up=state.given_up,
+        filtered=state.filtered,
+        waiting=state.waiting,
         problem=NO_ADMIN if row.is_enabled and worker is None else state.problem,
         last_error=failure or state.last_error,
         last_error_ms=row.modified_ms if failure else state.last_error_ms,
@@ -85,9 +87,28 @@ class TriggerMetrics(Collector):
             CounterMetricFamily(
                 "quorate_trigger_given_up", "Records that will never arrive.", labels=labels
             ),
+            CounterMetricFamily(
+                "quorate_trigger_filtered", "Records that a filter has dropped.", labels=labels
+            ),
+            GaugeMetricFamily("quorate_trigger_waiting", "Records that wait.", labels=labels),
+            GaugeMetricFamily(
+                "quorate_trigger_disabled", "1 while a trigger is disabled.", labels=labels
+            ),
         )
-        for each in describe_triggers(self._context):
-            values = each.lag_s, bool(each.problem), each.delivered, each.failures, each.given_up
+        retention = GaugeMetricFamily(
+            "quorate_trigger_retention_seconds",
+            "The lag at which a mapping's stream drops changes.",
+            labels=labels,
+        )
+        for row in all_triggers(self._context.view):
+            each = _describe(self._context, row)
+            named = each.id, each.table_name, each.target
+            values = (
+                *(each.lag_s, bool(each.problem), each.delivered, each.failures, each.given_up),
+                *(each.filtered, each.waiting, not row.is_enabled),
+            )
             for family, value in zip(families, values, strict=True):
-                family.add_metric((each.id, each.table_name, each.target), value)
-        yield from families
+                family.add_metric(named, value)
+            if isinstance(row, MappingRow):
+                retention.add_metric(named, self._context.options.stream_retention_s)
+        yield from (*families, retention)

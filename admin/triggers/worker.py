@@ -14,7 +14,7 @@ from admin.triggers.functions.functions import Functions
 from admin.triggers.lease import RENEW_S, WorkerLease, worker_for
 from admin.triggers.owner import Owner
 from admin.triggers.waiting import Waiters
-from datamodel.catalog.triggers.rows import TriggerState, WorkerRow, is_in_force
+from datamodel.catalog.triggers.rows import TriggerState, WorkerRow, is_in_force, needs_owner
 
 ASSIGN_PAUSE_S_PER_TRIGGER: Final = 0.0005
 """The pause between two rounds of assigning, for each trigger of the cluster.
@@ -53,7 +53,9 @@ class Worker:
         yield from (
             r.id
             for r in all_triggers(self._view)
-            if r.is_enabled or not is_in_force(r, states.get(r.id))
+            if needs_owner(r, states.get(r.id), self._view.streams)
+            or not is_in_force(r, states.get(r.id))
+            or (r.id in states and states[r.id].waiting)
         )
         yield from (each for each in states if find_trigger(self._view, each) is None)
 

@@ -1,4 +1,4 @@
-"""`quorate triggers`: the lag, the failures and the last error of each trigger."""
+"""`quorate triggers`: the lag, the balance, the failures and the last error of each trigger."""
 
 import argparse
 import json
@@ -41,11 +41,23 @@ def _lines(answer: admin_pb2.Triggers) -> Iterator[str]:
             each.state,
             each.admin or "-",
             f"{each.lag_s:.0f} s",
-            *map(str, (each.delivered, each.failures, each.given_up)),
+            *map(str, (each.delivered, each.failures, each.given_up, each.filtered, each.waiting)),
         )
         for each in answer.triggers
     ]
-    head = ("ID", "TABLE", "TARGET", "STATE", "ADMIN", "LAG", "DELIVERED", "FAILURES", "GIVEN UP")
+    head = (
+        "ID",
+        "TABLE",
+        "TARGET",
+        "STATE",
+        "ADMIN",
+        "LAG",
+        "DELIVERED",
+        "FAILURES",
+        "GIVEN UP",
+        "FILTERED",
+        "WAITING",
+    )
     yield render_table(head, rows) if rows else "no triggers"
     for each in answer.triggers:
         if each.problem:

@@ -316,12 +316,20 @@ groups:
           summary: "{{ $value }} tables do not serve, because their KMS keys cannot be used; `quorate encryption` names them"
       # Also a trigger that waits, that no admin runs, or whose stream has ended.
       - alert: QuorateTriggerHeldUp
-        expr: max by (table, target) (quorate_trigger_failing) > 0 or max by (table, target) (quorate_trigger_lag_seconds) > 600
+        expr: max by (table, target) (quorate_trigger_failing) > 0 or max by (table, target) (quorate_trigger_lag_seconds unless on (trigger) quorate_trigger_disabled > 0) > 600
         for: 5m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratetriggerheldup
           summary: "changes of {{ $labels.table }} do not reach {{ $labels.target }} in time; `quorate triggers` says why"
+      # Also a mapping that is disabled. Destinations have no retention.
+      - alert: QuorateTriggerNearsRetention
+        expr: max by (trigger, table, target) (quorate_trigger_lag_seconds / quorate_trigger_retention_seconds) > 0.5
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratetriggernearsretention
+          summary: "changes of {{ $labels.table }} have waited for {{ $labels.target }} for half of the time for which they are kept"
       - alert: QuorateTriggerGaveUp
         expr: max by (trigger, table, target) (increase(quorate_trigger_given_up_total[15m])) > 0
         labels: {severity: page}

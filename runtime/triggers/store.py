@@ -5,6 +5,7 @@ positions#<trigger>   <group>             Checkpoint
 positions#<trigger>   <origin>#<group>    the Checkpoint at which it began
 positions#<trigger>   conversion-<n>#<group>
                                           a mapping's Checkpoint in the stream after its table's nth conversion
+positions#<trigger>   final-<n>#<group>   the FinalPosition of the stream that it reads after n conversions
 positions#<trigger>   snapshot            Snapshot
 given-up#<trigger>    <time>#<sequence>   GivenUp
 zips-2                <zip id>            the time of the upload, in Unix seconds
@@ -61,6 +62,10 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
         delivered: How many records have arrived.
         given_up: How many records were given up.
         opened_ms: When the shard was opened; 0 if that is not known. Release 0.8.0 ignores and drops it.
+        filtered: How many records a filter has dropped. Releases up to 1.0.0rc1 drop this field and the next ones.
+        read: The position up to which the feed was read, if that is beyond `position`; else 0.
+        pending: How many records between the two are in none of the counts.
+        recoveries: The shard's, for its sequence numbers.
     """
 
     shard: int
@@ -71,6 +76,26 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
     delivered: int = 0
     given_up: int = 0
     opened_ms: int = 0
+    filtered: int = 0
+    read: int = 0
+    pending: int = 0
+    recoveries: int = 0
+
+
+class FinalPosition(Struct, frozen=True):
+    """Where a mapping's stream has ended in one partition's feed. It outlives the stream and the table.
+
+    Attributes:
+        position: The stream has no later record there.
+        split_position: The feed begins after this position.
+        hidden: (first, last) of each run of records that streams do not show.
+        partitions: How many partitions have a final position. Fewer stored ones prove nothing.
+    """
+
+    position: int
+    split_position: int
+    hidden: list[tuple[int, int]]
+    partitions: int
 
 
 class Snapshot(Struct, frozen=True):

@@ -200,6 +200,13 @@ def test_a_trigger_that_is_held_up(tmp_path, metric, value):
     )
 
 
+@pytest.mark.parametrize(("lag_s", "alerts"), [(43_200, ()), (43_201, ("TriggerNearsRetention",))])
+def test_a_disabled_mapping_is_not_held_up_but_nears_the_retention(tmp_path, lag_s, alerts):
+    values = {"lag_seconds": lag_s, "retention_seconds": 86_400, "disabled": 1}
+    series = {f'quorate_trigger_{name}{{trigger="t"}}': value for name, value in values.items()}
+    check(tmp_path, series, ringing(*alerts))
+
+
 def test_a_trigger_that_gave_up(tmp_path):
     check(
         tmp_path, {'quorate_trigger_given_up_total{trigger="t"}': "0 0 3"}, ringing("TriggerGaveUp")

@@ -44,5 +44,8 @@ class TableWorkload(Part):
             with suppress(CatalogUnavailable, WriteConflict):
                 await step(process.product.catalog)
 
-        if process.is_running and self.table in process.product.catalog.view.tables:
+        if process.is_running and self._knows_table(process.product.catalog.view):
             spawn(process, run)
+
+    def _knows_table(self, view):
+        return self.table in view.tables

@@ -69,6 +69,11 @@ SIMULATORS = {
     "encryption": _in("encryption", "clusters whose keys change"),
     "triggers": _in("triggers", "functions and Kinesis streams that must get every change"),
     "shards": _in("shards", "readers of a stream that find shards by their lineage"),
+    "endings": Simulator(
+        "triggers that fall behind the retention, and whose streams end",
+        "triggers.endings:simulate",
+        "triggers.mutations:ENDING_MUTATIONS",
+    ),
     "vectors": _in("vectors", "vector indexes under splits and moves"),
     "overload": _in("overload", "more requests than a cluster can serve, where work takes time"),
     "healing": _in("healing", "copies, backups, backfills and scrubs that outlast several faults"),

@@ -1,7 +1,7 @@
 """Removes streams that can no longer be read, and with the last one the remains of a deleted table.
 
-A stream's row goes when it was disabled for longer than its records are kept. A deleted table's own partitions
-stay for as long as it has such a row; then a job closes them.
+A stream's row goes when it was disabled for longer than its records are kept, and its mappings have stored where
+it ended. A deleted table's own partitions stay for as long as it has such a row; then a job closes them.
 """
 
 import logging
@@ -14,6 +14,7 @@ from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
 )
 from datamodel.catalog.rows import StreamRow, streams_range
+from datamodel.catalog.triggers.rows import MappingRow, TriggerState, needs_stream
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
@@ -63,6 +64,8 @@ class StreamReconciler(Reconciler):
         for row in list(self._catalog.view.streams.values()):
             if row.disabled_ms is None or now_ms - row.disabled_ms < self._retention_ms:
                 continue
+            if self._is_needed(row):
+                continue
             try:
                 await self._let_go(row, now_ms)
             except (CatalogUnavailable, WriteConflict) as error:
@@ -71,6 +74,14 @@ class StreamReconciler(Reconciler):
                     "cannot remove an expired stream yet",
                     extra={"stream": row.label, "reason": reason},
                 )
+
+    def _is_needed(self, stream: StreamRow) -> bool:
+        rows = self._catalog.view.rows
+        return any(
+            (each.table_id, each.label) == (stream.table_id, stream.label)
+            and needs_stream(each, rows(TriggerState).get(each.id))
+            for each in rows(MappingRow).values()
+        )
 
     async def _let_go(self, row: StreamRow, now_ms: int) -> None:
         """Remove a stream's row.

@@ -7,6 +7,7 @@ hands each to the trigger's `Sender`, which calls the `Target`. The `Delivery` s
     delivery.py   starts a reader for each partition, and stores their checkpoints
     reader.py     reads one partition, and waits for its parent after a split
     lane.py       forms batches, retries them and gives them up
+    balance.py    counts the changes that wait, and those that were dropped unread
     sender.py     lets calls through only while this admin holds its lease
     sources.py    finds the cluster that has a trigger's changes
     feeds.py      the requests to storage nodes

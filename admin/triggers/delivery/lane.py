@@ -42,7 +42,7 @@ Invariants:
 - The count of attempts is kept only in memory. After a change of the trigger or of its admin, it begins anew.
 """
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
@@ -97,6 +97,7 @@ class Progress:
         delivered: How many changes have arrived.
         given_up: How many changes were given up.
         recoveries: The shard's, for its sequence numbers.
+        filtered: How many changes a filter has dropped, of those that their lanes have passed.
     """
 
     group: int
@@ -111,6 +112,7 @@ class Progress:
     delivered: int = 0
     given_up: int = 0
     recoveries: int = 0
+    filtered: int = 0
 
 
 class Lane:
@@ -130,6 +132,7 @@ class Lane:
         self._settings, self._waiters = sender.target.settings, progress.waiters
         self._wall_clock, self._now = sender.context.wall_clock, sender.context.platform.now
         self._closed_until_s = 0
+        self._filtered_after: Counter[int] = Counter()
 
     @property
     def position(self) -> int:
@@ -140,6 +143,21 @@ class Lane:
         """Append a change."""
         self.changes.append(change)
         self.size += len(change.data)
+
+    def skip(self) -> None:
+        """Count a change that a filter has dropped, once the lane has passed it.
+
+        Until then another reader would meet it again, perhaps with other filters.
+        """
+        if self.changes:
+            self._filtered_after[self.changes[-1].position] += 1
+        else:
+            self._progress.filtered += 1
+
+    @property
+    def pending(self) -> int:
+        """How many changes the lane has taken that are in none of the counts of `Progress`."""
+        return len(self.changes) + self._filtered_after.total()
 
     async def run(self) -> None:
         """Send batches until cancelled."""
@@ -337,7 +355,9 @@ class Lane:
 
     def _remove(self, length: int) -> None:
         for _ in range(length):
-            self.size -= len(self.changes.popleft().data)
+            change = self.changes.popleft()
+            self.size -= len(change.data)
+            self._progress.filtered += self._filtered_after.pop(change.position, 0)
         assert self.changes or not self.size, "`size` counts exactly the changes in the lane"
         self._progress.on_change()
 

@@ -10,8 +10,8 @@ when the stream is switched off, or with `quorate recover`. A reader is in one o
     draining                It waits until the lanes are empty and the tumbling window is closed. Then: reading the
                             next shard, or if there is none, waiting for a shard or finished.
     waiting for a shard     The stream is on, but this partition does not record it yet. Then: reading, or finished.
-    finished                The stream has ended, and all of it was sent. If `quorate recover` undoes that end:
-                            reading.
+    finished                The stream has ended, and all up to its final position was sent or given up. If
+                            `quorate recover` undoes that end: reading.
 
 If a storage node does not answer, the reader pauses for a second and goes on from where it was. The lanes keep
 sending meanwhile.
@@ -24,6 +24,8 @@ Invariants:
   change is never repeated behind a newer one of the same item. `order.py` says what takes the place of the parent
   and of the split if `quorate recover` has removed them.
 - Records that the stream has dropped before they were read are reported as given up, and never skipped in silence.
+- A reader sends nothing before its own checkpoint is stored. Otherwise a late write of the former owner could take
+  effect, and the next owner would skip newer changes than those that this one has sent last.
 """
 
 import asyncio
@@ -33,14 +35,15 @@ from math import inf
 from typing import Final
 
 from admin.triggers.context import TriggerError
+from admin.triggers.delivery.balance import Unread, shown_range
 from admin.triggers.delivery.feeds import next_shard
 from admin.triggers.delivery.lane import BACKOFF_S, Lane, Progress
 from admin.triggers.delivery.order import last_before_splits, shard_after_loss
-from admin.triggers.delivery.sender import TOO_OLD, Sender
-from admin.triggers.delivery.target import BATCH_BYTES_MAX, Batch, Outcome
+from admin.triggers.delivery.sender import Sender
+from admin.triggers.delivery.target import BATCH_BYTES_MAX, Batch
 from admin.triggers.waiting import LONG_WAIT_S, Waiters
 from datamodel.catalog.triggers.rows import WAITS
-from proto.wire.feed_messages import FeedDescription, StreamShard
+from proto.wire.feed_messages import FeedDescription, FeedRecord, StreamShard
 from runtime.streams.stream_ids import shard_id
 from runtime.triggers.store import Checkpoint
 
@@ -69,7 +72,8 @@ class Reader:
     Attributes:
         stored: The checkpoint from which another admin would go on; None if there is none. The `Delivery` sets it
             after each write.
-        is_finished: Whether the stream has ended, and all of it was sent.
+        has_stored: Whether the `Delivery` has written a checkpoint of this reader.
+        is_finished: Whether the stream has ended, and all of it was sent or given up.
     """
 
     def __init__(
@@ -91,7 +95,7 @@ class Reader:
             has_stream_ended: Returns whether the catalog says that the stream is switched off or gone.
             on_change: Called when there may be a new checkpoint to store.
         """
-        self.stored = stored
+        self.stored, self.has_stored = stored, False
         self.waiters = Waiters(sender.context.wall_clock)
         self._sender, self._group = sender, group
         self._parent, self._has_stream_ended, self._on_change = parent, has_stream_ended, on_change
@@ -107,7 +111,10 @@ class Reader:
             window=start.window if settings.TumblingWindowInSeconds else None,
             delivered=start.delivered,
             given_up=start.given_up,
+            recoveries=start.recoveries,
+            filtered=start.filtered,
         )
+        self._counted_to, self._counted = start.read, start.pending
         # A tumbling window has one state for the whole shard, so its calls cannot run side by side.
         count = 1 if settings.TumblingWindowInSeconds else settings.ParallelizationFactor
         self._lanes = [Lane(sender, self._progress) for _ in range(count)]
@@ -137,6 +144,7 @@ class Reader:
         kept = tuple(each for each in ahead.values() if max(each) > min(lanes))
         progress.further = {each for each in progress.further if each > min(lanes)}
         further = tuple(sorted(progress.further))
+        read = max(progress.read, self._counted_to)
         return Checkpoint(
             self._shard,
             min(lanes),
@@ -146,7 +154,23 @@ class Reader:
             progress.delivered,
             progress.given_up,
             self._opened_ms,
+            progress.filtered,
+            read if read > min(lanes) else 0,
+            self.in_lanes + (self._counted if progress.read < read else 0),
+            progress.recoveries,
         )
+
+    @property
+    def in_lanes(self) -> int:
+        """How many changes were read, and are not yet counted as delivered, filtered or given up."""
+        return sum(lane.pending for lane in self._lanes)
+
+    @property
+    def unread(self) -> Unread | None:
+        """The changes that are still to be read; None before the reader knows where it begins."""
+        if not self._has_begun:
+            return None
+        return Unread(self._progress.read, self._counted_to, self._counted)
 
     @property
     def passed(self) -> float:
@@ -228,11 +252,12 @@ class Reader:
         feed, progress = await self._sender.feeds.describe(self._group), self._progress
         if not self._has_begun:
             await self._begin(feed.split_position or 0)
+            await self.waiters.until(lambda: self.has_stored)
             return
         after_loss = shard_after_loss(feed, self._shard, self._opened_ms)
         shard = after_loss or next_shard(feed.shards, self._shard, progress.read)
         if shard is None:
-            await self._wait_for_shard()
+            await self._wait_for_shard(feed)
             return
         self.is_finished, self._waiting_since_s = False, inf
         if after_loss or shard.first != self._shard:
@@ -245,9 +270,10 @@ class Reader:
         progress.has_ended, progress.recoveries = False, shard.recoveries
         # The stream's retention has overtaken the reader.
         if progress.read < feed.oldest - 1:
-            await self._give_up_trimmed(
-                feed.oldest - 1 if shard.last is None else min(feed.oldest - 1, shard.last)
-            )
+            last = feed.oldest - 1 if shard.last is None else min(feed.oldest - 1, shard.last)
+            if (kept := await self._count_kept(shard, last)) is None:
+                return
+            await self._give_up_trimmed(last, feed, kept)
         while await self._read_page(shard):
             pass
 
@@ -287,7 +313,7 @@ class Reader:
                 needed[parent._group] = min(split_position, last_before_splits(feed))
                 self._problem, self._failing_since_s = "", inf
 
-    async def _wait_for_shard(self) -> None:
+    async def _wait_for_shard(self, feed: FeedDescription) -> None:
         """Wait when there is no further shard to read, because the stream has ended or has not begun here.
 
         Neither is final: `quorate recover` can undo the end of a stream, or lose its beginning.
@@ -295,8 +321,10 @@ class Reader:
         await self._leave_shard()
         if self._sender.target.label is None and not self._has_stream_ended():
             raise TriggerError("The table does not record its changes")
+        if has_ended := self._has_stream_ended():
+            await self._give_up_trimmed(self._sender.feeds.end_of(feed), feed)
         self._problem, self._failing_since_s = "", inf
-        self.is_finished = self._has_stream_ended()
+        self.is_finished = has_ended
         if self.is_finished:
             self._is_placed, self._waiting_since_s = True, inf
             self._changed()
@@ -324,13 +352,14 @@ class Reader:
         """Move to the beginning of a shard. The lanes must be empty."""
         assert not self._pending(), "all changes in the lanes come from one shard"
         assert self._progress.window is None, "a window never outlasts its shard"
-        await self._give_up_trimmed(min(shard.first, feed.oldest) - 1)
+        await self._give_up_trimmed(min(shard.first, feed.oldest) - 1, feed)
         # The feed was set back. The stored position now lies ahead of unsent changes, so children must not rely on
         # it.
         if shard.first <= self._progress.read:
             self.stored = None
         self._shard, self._opened_ms, self._ahead = shard.first, shard.opened_ms, ()
         self._progress.further.clear()
+        self._counted_to = self._counted = 0
         self._progress.shard_id, self._progress.read = self._shard_id(), shard.first - 1
         self._changed()
 
@@ -356,18 +385,26 @@ class Reader:
         if page.trimmed:
             return False
         for record in page.records:
-            # The checkpoint says that this record was already sent, ahead of the slowest lane.
-            if record.position in progress.further or any(
-                record.position <= each[lane_of(record.key, len(each))] for each in self._ahead
-            ):
+            if self._is_done(record):
                 continue
-            if (change := target.encode(record, self._group, shard.recoveries)) is not None:
-                self._lanes[lane_of(record.key, len(self._lanes))].add(change)
+            if record.position <= self._counted_to:
+                self._counted = max(self._counted - 1, 0)
+            lane = self._lanes[lane_of(record.key, len(self._lanes))]
+            if (change := target.encode(record, self._group, shard.recoveries)) is None:
+                lane.skip()
+            else:
+                lane.add(change)
         self._problem, self._failing_since_s = "", inf
         if page.position > progress.read:
             progress.read = page.position
             self._changed()
         return bool(page.records) and not page.has_ended
+
+    def _is_done(self, record: FeedRecord) -> bool:
+        """Return whether the checkpoint says that a record was already sent, ahead of the slowest lane."""
+        return record.position in self._progress.further or any(
+            record.position <= each[lane_of(record.key, len(each))] for each in self._ahead
+        )
 
     def _pending(self) -> int:
         return sum(len(lane.changes) for lane in self._lanes)
@@ -379,20 +416,40 @@ class Reader:
             and sum(lane.size for lane in self._lanes) < BATCH_BYTES_MAX
         )
 
-    async def _give_up_trimmed(self, last: int) -> None:
-        """Report the unread records up to position `last` as given up, because the stream has dropped them."""
-        progress = self._progress
-        if lost := range(progress.read + 1, last + 1):
-            outcome = Outcome(
-                0, "The records were past the stream's retention before they were read"
-            )
-            await self._sender.give_up(
-                Batch(self._group, progress.shard_id, progress.recoveries, ()),
-                lost,
-                TOO_OLD,
-                outcome,
-            )
-            self._sender.note_failure(outcome.error)
-            progress.given_up += len(lost)
-            progress.read = last
-            self._changed()
+    async def _count_kept(self, shard: StreamShard, after: int) -> int | None:
+        """Return how many of the changes that an earlier reader has left lie after a position.
+
+        Only their keys tell them from those that it is done with. None: they were trimmed meanwhile.
+        """
+        kept = 0
+        while after < self._counted_to:
+            page = await self._sender.feeds.read(self._group, shard, after, PAGE_RECORDS_MAX)
+            if page.trimmed:
+                return None
+            left = (each for each in page.records if each.position <= self._counted_to)
+            kept += sum(not self._is_done(each) for each in left)
+            if page.position <= after:
+                break  # `quorate recover` has lost the rest
+            after = page.position
+        return kept
+
+    async def _give_up_trimmed(
+        self, last: int, feed: FeedDescription, kept: int | None = None
+    ) -> None:
+        """Report the unread changes up to position `last` as given up, because the stream has dropped them.
+
+        `kept` is the result of `_count_kept`, where a shard has later records.
+        """
+        progress, unread = self._progress, self.unread
+        assert unread is not None, "the reader has begun"
+        if last <= progress.read:
+            return
+        lost = unread.up_to(last, feed.hidden)
+        if kept is not None and last < self._counted_to:
+            lost = max(self._counted - kept, 0)
+        if lost and (positions := shown_range(progress.read, last, feed.hidden)):
+            batch = Batch(self._group, progress.shard_id, progress.recoveries, ())
+            await self._sender.give_up_unread(batch, positions, lost)
+            progress.given_up += lost
+        progress.read, self._counted = last, max(self._counted - lost, 0)
+        self._changed()

@@ -41,6 +41,8 @@ A function chooses the text, and it goes into the catalog, which every router an
 RETRIES_EXHAUSTED: Final = "RetryAttemptsExhausted"
 TOO_OLD: Final = "RecordAgeExceeded"
 TOO_LARGE: Final = "MaximumPayloadSizeExceeded"
+DISABLED: Final = "DestinationDisabled"
+_UNREAD: Final = Outcome(0, "The records were past the stream's retention before they were read")
 
 
 def shown(error: object) -> str:
@@ -93,11 +95,31 @@ class Sender:
         last: Outcome,
         attempts: int = 0,
     ) -> None:
+        """Do what `report` does, as soon as the sender is open."""
+        async with self._call():
+            await self.report(batch, positions, len(positions), condition, last, attempts)
+
+    async def give_up_unread(self, batch: Batch, positions: range, records: int) -> None:
+        """Report records that the stream has dropped before they were read, as soon as the sender is open."""
+        async with self._call():
+            await self.report(batch, positions, records, TOO_OLD, _UNREAD)
+        self.note_failure(_UNREAD.error)
+
+    async def report(
+        self,
+        batch: Batch,
+        positions: Sequence[int],
+        records: int,
+        condition: str,
+        last: Outcome,
+        attempts: int = 0,
+    ) -> None:
         """Report records that will never arrive: first to the target, then in the list of `quorate triggers`.
 
         Args:
             batch: The changes, as far as they could be read.
-            positions: The positions of all the records, in ascending order.
+            positions: In ascending order, from the first record to the last.
+            records: How many they are.
             condition: Why they are given up, such as `RETRIES_EXHAUSTED`.
             last: The outcome of the last call, whose error is quoted.
             attempts: How many calls have failed.
@@ -115,19 +137,16 @@ class Sender:
             batch.shard_id,
             first,
             final,
-            len(positions),
+            records,
             condition,
             shown(last.error),
         )
-        async with self._call():
-            try:
-                await self.target.give_up(named, batch, last, attempts)
-                key = f"{time_key(named.time_ms / 1000)}#{first}"
-                await self.context.store.put(
-                    f"given-up#{self._trigger_id}", {key: named}, expires=True
-                )
-            except (HistoryUnavailable, RequestTooLarge) as error:  # a report cannot be split
-                raise TriggerError(str(error)) from None
+        try:
+            await self.target.give_up(named, batch, last, attempts)
+            key = f"{time_key(named.time_ms / 1000)}#{first}"
+            await self.context.store.put(f"given-up#{self._trigger_id}", {key: named}, expires=True)
+        except (HistoryUnavailable, RequestTooLarge) as error:  # a report cannot be split
+            raise TriggerError(str(error)) from None
         log.warning(
             "a trigger has given up records, which will never reach its target",
             extra={

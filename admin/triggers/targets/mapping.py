@@ -77,8 +77,13 @@ class MappingTarget(Target):
     """Sends batches to the function of an event source mapping."""
 
     def __init__(
-        self, context: TriggerContext, functions: Functions, row: MappingRow, stream: StreamRow
+        self,
+        context: TriggerContext,
+        functions: Functions,
+        row: MappingRow,
+        stream: StreamRow | None,
     ) -> None:
+        """Create. Without a `stream`, which has expired, there are no records to encode."""
         self.settings, self.label = row.settings, row.label
         # On AWS, a batch is retried at most until its records leave the stream. Ours are in memory and would stay
         # for ever, so the stream's retention becomes their age limit.
@@ -93,6 +98,7 @@ class MappingTarget(Target):
 
     def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change | None:
         """See `Target`."""
+        assert self._stream is not None, "records come from a stream"
         shown = stream_record(record, group, recoveries, self._stream, self._context.account.region)
         shown["eventSourceARN"] = self._arn
         if "userIdentity" in shown:

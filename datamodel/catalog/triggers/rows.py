@@ -21,10 +21,9 @@ LATEST: Final = "$LATEST"
 NO_ADMIN: Final = "No admin runs it"
 WAITS: Final = "It waits: "
 """The prefix of a trigger's problem if it has waited for a long time although nothing has failed."""
-STREAM_ENDED: Final = (
-    "Its stream has ended, and all of it was read. "
-    "A stream that is switched on again has a new ARN, and needs a new mapping"
-)
+_NEW_MAPPING: Final = "A stream that is switched on again has a new ARN, and needs a new mapping"
+STREAM_ENDED: Final = f"Its stream has ended, and all of it was read. {_NEW_MAPPING}"
+STREAM_ENDED_WITH_LOSS: Final = f"Its stream has ended, and changes were given up. {_NEW_MAPPING}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +197,11 @@ class TriggerState:
         oldest_ms: The time of the oldest change that waits; 0 if none does.
         delivered: Records that have arrived.
         failures: Attempts that have failed.
-        given_up: Records that will never arrive.
+        given_up: Records that will never arrive. That includes those which the stream has dropped, and which are
+            reported only when the trigger reads on.
+        filtered: Records that a filter has dropped. Releases up to 1.0.0rc1 drop this field and the next two.
+        waiting: Records that are in none of the other counts.
+        final_label: The label of a mapping's stream, once it has ended and its final positions are stored.
     """
 
     id: str
@@ -213,6 +216,9 @@ class TriggerState:
     failures: int = 0
     given_up: int = 0
     version: int = 1
+    filtered: int = 0
+    waiting: int = 0
+    final_label: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,6 +233,26 @@ class WorkerRow:
 def is_in_force(row: TriggerRow, state: TriggerState | None) -> bool:
     """Return whether a trigger's admin has applied the trigger's last change."""
     return state is not None and state.generation >= row.generation
+
+
+def needs_owner(
+    row: TriggerRow, state: TriggerState | None, streams: Container[tuple[int, str]]
+) -> bool:
+    """Return whether an admin has to run a trigger, or to count what waits for a mapping that is disabled.
+
+    `streams` has the table id and the label of all streams.
+    """
+    if row.is_enabled:
+        return True
+    if not isinstance(row, MappingRow) or state is None or not state.origin:
+        return False
+    is_uncounted = state.final_label == row.label and state.waiting > 0
+    return is_uncounted or (row.table_id, row.label) in streams
+
+
+def needs_stream(row: MappingRow, state: TriggerState | None) -> bool:
+    """Return whether a mapping's stream must stay, since without it nobody could tell what the mapping missed."""
+    return state is not None and bool(state.origin) and state.final_label != row.label
 
 
 def problem_of(row: TriggerRow, state: TriggerState | None, workers: Container[str]) -> str:

@@ -313,7 +313,26 @@ def test_the_stream_of_a_deleted_table_is_read_to_its_end(db, client, functions)
     assert handler.batches == ["ab"]
     db.clock.advance(hours=25)
     assert functions.get_event_source_mapping(UUID=uuid)["LastProcessingResult"].startswith(
-        "PROBLEM: Stream not found"
+        "PROBLEM: Its stream has ended, and all of it was read"
+    )
+
+
+def test_a_disabled_mapping_reports_what_it_missed_of_a_stream_that_has_ended(
+    db, client, functions, buckets
+):
+    uuid = db.triggers.add("orders", handler := Handler(), **TO_BUCKET)
+    functions.update_event_source_mapping(UUID=uuid, Enabled=False)
+    db.triggers.wait()
+    put(client, map(str, range(20)))
+    for hours in (5, 25):
+        db.clock.advance(hours=hours)
+    client.update_table(TableName="orders", StreamSpecification={"StreamEnabled": False})
+    functions.update_event_source_mapping(UUID=uuid, Enabled=True)
+    db.triggers.wait()
+    assert not handler
+    assert [each["DDBStreamBatchInfo"]["batchSize"] for each in reports(buckets, uuid)] == [20]
+    assert functions.get_event_source_mapping(UUID=uuid)["LastProcessingResult"].startswith(
+        "PROBLEM: Its stream has ended, and changes were given up"
     )
 
 

@@ -58,6 +58,7 @@ REPLACE_AFTER_S = 4.0
 SCRUB_INTERVAL_S = 3.0
 FILES_CHECK_S = 1.0
 SHARD_AGE_S = 2.5
+STREAM_RETENTION_S = general.STREAM_RETENTION.default
 TTL_INTERVAL_S = 0.4
 DELETION_PAUSE_S = 0.0
 CLOCK_JUMP_S_MAX = 0.0  # runs let days pass by setting all clocks
@@ -188,6 +189,7 @@ class StorageProcess(Process):
             scrub_interval_s=SCRUB_INTERVAL_S if self.scrubs else 0.0,
             snapshot_rate=self._snapshot_rate,
             stream_shard_age_s=SHARD_AGE_S,
+            stream_retention_s=STREAM_RETENTION_S,
             deletion_pause_s=DELETION_PAUSE_S,
             clock_jump_s_max=CLOCK_JUMP_S_MAX,
             ttl_interval_s=TTL_INTERVAL_S,

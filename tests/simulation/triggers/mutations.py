@@ -1,11 +1,13 @@
 """Planted bugs that the simulation of triggers must find."""
 
+from admin.triggers.delivery import balance
 from admin.triggers.delivery.delivery import Delivery
 from admin.triggers.delivery.lane import Lane
 from admin.triggers.delivery.reader import Reader
 from admin.triggers.delivery.sender import Sender
 from admin.triggers.owner import Owner
 from admin.triggers.targets.destinations import Destination
+from storagenode.workers.streams.destinations import DestinationBacklogs
 from tests.simulation.patching import rewritten
 
 MUTATIONS = {
@@ -32,7 +34,7 @@ MUTATIONS = {
         'self.problem, outcome = "", Outcome(length) if outcome.done else outcome',
     ),
     "what is given up is not reported": rewritten(
-        Sender, "give_up", "await self.target.give_up", "_ = "
+        Sender, "report", "await self.target.give_up", "_ = "
     ),
     "a handover does not wait for calls": rewritten(
         Owner, "_finish_calls", "await delivery.sender.close()", "pass"
@@ -49,4 +51,21 @@ MUTATIONS = {
     "a request has two changes of an item": rewritten(
         Destination, "send", "setdefault(change.key,", "setdefault(change,"
     ),
+}
+ENDING_MUTATIONS = {
+    "a reader finishes without looking at its stream's end": rewritten(
+        Reader,
+        "_wait_for_shard",
+        "await self._give_up_trimmed(self._sender.feeds.end_of(feed), feed)",
+        "pass",
+    ),
+    "a stream that has expired is not accounted for": rewritten(
+        Owner, "_feeds_of", "self._state.final_label == row.label", "False"
+    ),
+    "positions are taken for changes": (
+        balance,
+        "changes_between",
+        lambda after, last, _: max(last - after, 0),
+    ),
+    "nothing is kept for a destination": (DestinationBacklogs, "needs_from", lambda *_: None),
 }

@@ -27,6 +27,7 @@ from datamodel.items.key_encoding import encode_key
 from runtime.cluster.catalog import insert, update
 from runtime.process.http_client import HttpResponse
 from storagenode.groups import restarts
+from tests.simulation.clusters import processes
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.disk import DiskPath
@@ -41,22 +42,35 @@ from tests.simulation.triggers.consumers import change_of
 TABLE = "numbers"
 KEYS = "abcdefghijkl"
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
-OPTIONS = TriggerOptions(hosts="target", endpoints="kinesis=http://target,lambda=http://target")
+OPTIONS = TriggerOptions(
+    hosts="target", endpoints="kinesis=http://target,lambda=http://target,sqs=http://target"
+)
 FILLER_RECORDS = 2
 """So few that the writes of a scene are a loss of more."""
 PATIENCE_S = 25.0
 
 
 class Target(FakeServer):
-    """A function or a Kinesis stream that takes everything. It `is_slow_for` the records of one partition."""
+    """A function or a Kinesis stream that takes everything. It `is_slow_for` the records of one partition.
+
+    As a function it `fails_for` some keys. It is a queue for failures too.
+    """
 
     def __init__(self):
         super().__init__()
         self.taken, self.is_slow_for = [], None
+        self.fails_for, self.reports = set(), []
         self.sequence_numbers = {}  # as a function gets them, by the value that was written
 
     def next_step(self):
-        records = json.loads(self.requests.pop().body).get("Records", [])
+        request = json.loads(self.requests.pop().body)
+        if "MessageBody" in request:
+            self.reports.append(json.loads(request["MessageBody"])["DDBStreamBatchInfo"])
+        if "MessageBody" in request or "QueueName" in request:
+            return Step(HttpResponse(200, b'{"QueueUrl": "queue", "MessageId": "id"}'), 0.002)
+        records = request.get("Records", [])
+        if self.fails_for and self.fails_for & dict(map(change_of, records)).keys():
+            return Step(HttpResponse(500), 0.002)
         for each in records:
             self.taken.append(
                 change_of(json.loads(b64decode(each["Data"])) if "Data" in each else each)
@@ -78,7 +92,13 @@ class Scene:
         self.world, self.cluster, self.admin = world, cluster, cluster.admins[0]
         self.target = world.http_servers["target", 80] = Target()
         self.victims = [node for node in cluster.nodes if node.az != "az0"]
-        self.admin.options = replace(self.admin.options, triggers=OPTIONS, replace_after_s=600.0)
+        retention = {"stream_retention_s": processes.STREAM_RETENTION_S}
+        self.admin.options = replace(
+            self.admin.options,
+            triggers=replace(OPTIONS, **retention),
+            replace_after_s=600.0,
+            **retention,
+        )
         self._numbers = count(1)
 
     @property
@@ -253,10 +273,17 @@ class Scene:
 
 
 @contextmanager
-def staged_scene(directory, kind="mapping", nodes=3, routers=1):
+def staged_scene(
+    directory, kind="mapping", nodes=3, routers=1, retention_s=processes.STREAM_RETENTION_S
+):
     world = World(2)
     try:
-        with mutated(((restarts, "FILLER_RECORDS", FILLER_RECORDS),)):
+        with mutated(
+            (
+                (restarts, "FILLER_RECORDS", FILLER_RECORDS),
+                (processes, "STREAM_RETENTION_S", retention_s),
+            )
+        ):
             cluster = Cluster(world, directory, Site(REGION, "", {}, nodes, routers))
             cluster.network.delay = lambda: 0.0002 + 0.001 * world.rng.random()
             scene = Scene(world, cluster)

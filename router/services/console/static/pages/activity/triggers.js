@@ -15,6 +15,8 @@ const TRIGGERS = [
   { title: "Delivered", isNumber: true, cell: (trigger) => count(trigger.delivered) },
   { title: "Failures", isNumber: true, cell: (trigger) => count(trigger.failures) },
   { title: "Given up", isNumber: true, cell: givenUp },
+  { title: "Filtered", isNumber: true, cell: (trigger) => count(trigger.filtered) },
+  { title: "Waiting", isNumber: true, cell: (trigger) => count(trigger.waiting) },
   { title: "Last error", cell: (trigger) => (trigger.last_error ? `${ago(trigger.last_error_ms / 1000)}: ${trigger.last_error}` : "–") },
 ];
 const GIVEN_UP = [
