@@ -158,8 +158,7 @@ class Writers:
     ) -> None:
         """One request; a client waits for its answer, but not for ever."""
         world = self._world
-        router = world.rng.choice(self._cluster.routers)
-        world.log("WRITE", router.name, operation, sorted(numbers))
+        world.log("WRITE", self.region, operation, sorted(numbers))
         answers: list[int] = []
 
         def end(status: int, body: dict[str, Any]) -> None:
@@ -175,8 +174,11 @@ class Writers:
             then()
 
         self.asked.note(operation, members)
-        router.call(operation, members, end)
+        self._send(operation, members, end)
         world.after(TIMEOUT_S, end, 0, {})
+
+    def _send(self, operation: str, members: dict[str, Any], then: Callable[..., None]) -> None:
+        self._world.rng.choice(self._cluster.routers).call(operation, members, then)
 
     def _done(self, operation: str, body: dict[str, Any], numbers: set[str]) -> None:
         for request in body.get("UnprocessedItems", {}).get(TABLE, ()):

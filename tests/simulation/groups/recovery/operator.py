@@ -1,6 +1,6 @@
 """The `quorate recover` command as a process of a simulated cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
@@ -21,6 +21,7 @@ class Operator(Process):
         without_regions: The values of `--without-region`.
         discards_damaged: Whether it gets `--discard-damaged`.
         shown: The plan of each run that got so far.
+        on_plan: Gets each of these before it is carried out.
         outcome: Of the latest run: None while it lasts, else why it failed; empty if it did not.
     """
 
@@ -29,6 +30,7 @@ class Operator(Process):
         self.wall_offset_s = cluster.admins[0].wall_offset_s
         self.lost: set[str] = set()
         self.shown: list[Plan] = []
+        self.on_plan: Callable[[Plan], None] = lambda _: None
         self.outcome: str | None = None
         self.without_regions: Sequence[str] = ()
         self.discards_damaged = False
@@ -56,6 +58,7 @@ class Operator(Process):
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
             self.shown.append(plan)
+            self.on_plan(plan)
             await carry_out(own, disks, survey, plan, others)
             self.outcome = ""
         except CannotRecover as error:

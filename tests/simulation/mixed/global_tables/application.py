@@ -12,6 +12,7 @@ from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.fake_http import FakeServer, Step
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.mixed.beside_regions import has_vectors
+from tests.simulation.mixed.global_tables.answers import KEPT
 from tests.simulation.operator.installation import RoutedRequest
 from tests.simulation.parts import ANSWER_S
 from tests.simulation.regions.writers import Writers, key_of
@@ -27,9 +28,12 @@ class Clients(Writers):
     names = ascii_lowercase
     rates = (0.5, 1.0)
 
-    def __init__(self, region, numbers, history):
+    def __init__(self, region, numbers, history, answers):
         super().__init__(region, region.name, numbers)
-        self._history = history
+        self._history, self._answers = history, answers
+
+    def _send(self, operation, members, then):
+        self._answers.readers[self._cluster].call(operation, members, then)
 
     def _write(self, then):
         if self.is_on:
@@ -57,7 +61,26 @@ class Clients(Writers):
 
     def delete_many(self):
         for name in self._world.rng.sample(self.names, len(self.names) // 2):
-            self._ask("DeleteItem", {"TableName": TABLE, "Key": key_of(name)}, lambda: None, set())
+            members = {"TableName": TABLE, "Key": key_of(name), "ReturnValues": "ALL_OLD"}
+            self._ask("DeleteItem", members, lambda: None, set())
+
+    def keep_one(self):
+        """Put a new item that must never be absent."""
+        members, number = self._put(f"{KEPT}{self._next()}")
+        self._ask("PutItem", members, lambda: None, {number})
+
+    def touch_kept(self, count):
+        """Read or update items that must be there. An update of an absent one would spoil it in all regions."""
+        rng, names = self._world.rng, self._answers.kept_in(self._cluster)
+        for name in rng.sample(names, min(count, len(names))):
+            if rng.random() < 0.5:
+                members = {"TableName": TABLE, "Key": key_of(name), "ConsistentRead": True}
+                self._send("GetItem", members, lambda *_: None)
+            else:
+                members, number = self._update(name)
+                self._ask(
+                    "UpdateItem", members | {"ReturnValues": "ALL_OLD"}, lambda: None, {number}
+                )
 
     def unapplied(self):
         """Return the acknowledged writes that no log has."""

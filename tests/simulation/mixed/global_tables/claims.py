@@ -2,9 +2,11 @@
 
 from runtime.cluster import proofs
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters.world import Process
 from tests.simulation.parts import Part
 
 UP_TO_DATE = "up to date"
+SERVING = (UP_TO_DATE, "behind", "repairing", "unproven")
 BEHIND_S = 1.0
 """By the manual, a replica that is up to date lacks no older change."""
 
@@ -12,9 +14,9 @@ BEHIND_S = 1.0
 class Claims(Part):
     """Judges every proof that a process reads, and what the operator's commands print."""
 
-    def __init__(self, installation, history, lifecycle):
+    def __init__(self, installation, history, lifecycle, answers):
         self._installation, self._world = installation, installation.world
-        self._history, self._lifecycle = history, lifecycle
+        self._history, self._lifecycle, self._answers = history, lifecycle, answers
 
     def patches(self):
         proof_of = proofs.proof_of
@@ -56,7 +58,7 @@ class Claims(Part):
     def read_verdicts(self, region):
         """Run `quorate regions`, and judge it. Return each member's verdict by its region."""
         installation, tables = self._installation, dict(self._history.tables)
-        asked_at = installation.now()
+        asked_at, sent_at = installation.now(), self._world.now
         shown = region.terminal.quorate("regions", "list", is_logged=False).shown or ()
         verdicts = {
             installation.named(each["region"]): each
@@ -74,4 +76,14 @@ class Claims(Part):
             for source in self._lifecycle.steady_peers(table):
                 if source.region in verdicts:
                     self.check_has("not-up-to-date", table, source.region, at)
+        lag_s = BEHIND_S / (1 - Process.DRIFT)
+        times = {
+            member: sent_at - (0 if each["has_everything"] else lag_s)
+            for member, each in verdicts.items()
+            if each["state"] == UP_TO_DATE
+        }
+        if times:
+            self._answers.hold_to(
+                times, [it for it in verdicts if verdicts[it]["state"] in SERVING]
+            )
         return verdicts

@@ -5,11 +5,19 @@ An event returns when its request has an answer, so the next one meets the work 
 
 from itertools import permutations
 
+from datamodel.catalog.rows import CATALOG_GROUP
 from proto.replication_pb2 import DESCRIPTOR
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import images_of
 from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.groups.recovery.operator import Operator as RecoverCommand
+from tests.simulation.mixed.global_tables.installation import (
+    HOURS_S,
+    WRONG_S,
+    has_recoveries,
+    has_wrong_clocks,
+)
 from tests.simulation.mixed.global_tables.lifecycle import (
     ABANDON,
     ACCEPT_LOSS,
@@ -17,6 +25,7 @@ from tests.simulation.mixed.global_tables.lifecycle import (
     DELETE_TABLE,
     DISASSOCIATE,
     DROP,
+    RECOVER,
     REMOVE,
     RESTORE,
 )
@@ -59,12 +68,24 @@ class Events:
             self.restore: 3,
             self.restore_together: 1,
             self.restore_too_old: 2,
+            self.restore_after_changes: 5,
+            self.fail_replica: 1,
             self.found_anew: 1,
             self.take_over: 1,
             self.pass_time: 1,
         }
+        seed = self._world.seed
+        special = {self.recover: 10} if has_recoveries(seed) else {}
+        if has_wrong_clocks(seed):
+            special |= {self.set_clocks: 4, self.restore_with_wrong_clocks: 4}
+        self._possible = weights | special
         # A restore or a removal excuses much that is otherwise a violation, so many runs have none.
         self._weights = {it: n for it, n in weights.items() if self._rng.random() < 0.6} or weights
+        self._weights |= special
+
+    def can_draw(self, name):
+        """Return whether the run has the nodes and settings for an event."""
+        return getattr(self, name) in self._possible
 
     def draw(self, only=""):
         """Let one event happen, mostly after a fault and some writes that it holds up."""
@@ -79,6 +100,7 @@ class Events:
             self.copy_disks()
         pair = self._pair()
         faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
+        faults += (self._set_clocks,) * has_wrong_clocks(self._world.seed)
         for fault in rng.sample(faults, rng.choice((0, 1, 1, 2))):
             fault(*rng.choice((pair, pair, self._pair())))
         for region in self._regions:
@@ -99,6 +121,8 @@ class Events:
     def _rush(self):
         for clients in self._run.clients.values():
             clients.crowd(8, 0.3)
+            if self._rng.random() < 0.2:
+                clients.keep_one()
         self._sleep(0.3)
 
     def _pause(self):
@@ -143,6 +167,24 @@ class Events:
     def _split(self, *regions):
         for region in regions:
             self._world.after(self._rng.random(), self._splits[region].split_any)
+
+    def _set_clocks(self, region, _=None):
+        for_s = WRONG_S * (0.5 + 0.5 * self._rng.random())
+        self._installation.set_clocks(region, self._rng.choice((HOURS_S, -HOURS_S)), for_s)
+
+    def set_clocks(self, region, other):
+        """Write by wrong clocks and after their correction, and ask whether the other regions have all that."""
+        self._set_clocks(region)
+        self._write_by_wrong_clocks(region, other)
+
+    def _write_by_wrong_clocks(self, region, other):
+        while self._world.now < self._installation.wrong_until:
+            self._run.clients[region].crowd(8, 1.0)
+            self._run.clients[region].keep_one()
+            self._sleep(1.5)
+        self._installation.mend()
+        self._sleep(self._rng.choice((1.5, 5.0)))
+        self._run.claims.read_verdicts(self._rng.choice((region, other)))
 
     # --- clients ---
 
@@ -299,13 +341,18 @@ class Events:
         for region, copies in self._copies.items():
             if all(node.has_cluster for node in region.nodes):
                 self._world.log("COPIED", region, len(copies))
-                copies.append((images_of(region), self._history.save(region)))
+                known = self._run.answers.readers[region].save()
+                copies.append((images_of(region), self._history.save(region), known))
 
     def _bring_back(self, region, number, token=""):
-        images, saved = ((), ()) if number is None else self._copies[region][number]
+        images, saved, known = ((), (), ()) if number is None else self._copies[region][number]
         self._lifecycle.note(RESTORE, region)
         self._world.log("RESTORED", region, number, token)
         region.bring_back(images, token)
+        self._run.answers.readers[region].go_back(*known)
+        self._go_back(region, saved)
+
+    def _go_back(self, region, saved):
         self._history.restore(region, *saved)
         # A transaction is acknowledged before its writes are applied.
         self._run.clients[region].puts &= self._history.numbers
@@ -334,12 +381,58 @@ class Events:
         self._run.resume()
         self._bring_back(region, -1)
 
+    def restore_after_changes(self, region, _):
+        """Copy all regions, delete items, change the members or let time pass, and restore some of the regions."""
+        run, rng = self._run, self._rng
+        self._installation.mend()
+        others, fails = [each for each in run.members() if each is not region], rng.random() < 0.5
+        for other in rng.sample(
+            others, min(len(others), rng.choice((1, 2, 2) if fails else (0, 1, 1, 1, 2)))
+        ):
+            (self.fail_replica if fails else self._delete_replica)(region, other)
+        self.copy_disks()
+        numbers = {each: len(self._copies[each]) - 1 for each in run.members()}
+        run.clients[region].delete_many()
+        self._sleep(1.0)
+        run.settle()
+        if rng.random() < (0.2 if fails else 0.85):
+            run.forget_deletions()
+        run.spread()
+        run.settle()
+        run.resume()
+        restored = [each for each in numbers if rng.random() < 0.9]
+        for spared in (each for each in self._regions if each not in restored):
+            if rng.random() < 0.8:
+                self._isolate(spared)
+        for each in restored:
+            self._bring_back(each, numbers[each])
+        self._sleep(rng.choice((1.0, 6.0, 6.0, 6.0)))
+
+    def _delete_replica(self, _, target):
+        self.delete_table(target)
+        self._await(lambda: target not in self._history.tables)
+
+    def restore_with_wrong_clocks(self, region, other):
+        if self._rng.random() < 0.6:  # its partitions then have no stamp of the present
+            self.copy_disks()
+            self._installation.pass_time(HOURS_S)
+            self._sleep(3.0)
+        self._set_clocks(region)
+        self.restore(region)
+        self._write_by_wrong_clocks(region, other)
+
     def found_anew(self, region, _):
-        """Start a region on empty disks. Sometimes a client takes the table's name before the others notice."""
+        """Start a region on empty disks."""
         self._bring_back(region, None)
-        if self._rng.random() < 0.3:
-            self._isolate(region)
-            self._run.create_table(region)
+
+    def fail_replica(self, region, target):
+        """Found a region anew, and let a client take the table's name before the others notice."""
+        self._isolate(target)
+        self._bring_back(target, None)
+        self._run.create_table(target)
+        if self._rng.random() < 0.8:
+            self._installation.mend()
+            self._await(lambda: target in self._run.failed_beside(region))
 
     def take_over(self, region, _):
         """Restore a region with a new identity. It stands apart until the operator's word, now or later."""
@@ -348,3 +441,59 @@ class Events:
         self._sleep(3.0)
         if self._rng.random() < 0.5:
             region.terminal.quorate("regions", "take-over")
+
+    # --- recoveries ---
+
+    def recover(self, *_):
+        """Lose all disks of a region but one, which may have missed writes, and run `quorate recover`."""
+        run, rng, world = self._run, self._rng, self._world
+        region = rng.choice(
+            [it for it in self._regions if len(it.nodes) > 1 and not it.drains.is_on]
+        )
+        if rng.random() < 0.6:
+            run.settle()
+            run.resume()
+        keeper = self._await_keeper(region)
+        if keeper is None:
+            return
+        victims = [each for each in region.nodes if each is not keeper]
+        command = RecoverCommand(region)
+        command.lost = {it.node_id for it in victims} | {
+            *region.routers[0].product.catalog.view.nodes
+        }
+        command.lost.remove(keeper.node_id)
+        saved = self._history.save(region)
+        self._lifecycle.note(RECOVER, region)
+        keeper.end(machine=False)
+        run.clients[region].crowd(8, 0.5)
+        self._sleep(rng.choice((0.0, 1.5)) * rng.random())
+        for node in victims:
+            node.end(machine=True)
+            node.machine.wipe()
+        self._sleep(0.2)  # until the last answers have arrived
+        run.answers.recover(region)
+        self._go_back(region, saved)
+        other = rng.choice([each for each in self._regions if each is not region])
+        rng.choice((self._isolate, self._isolate, self._lose_calls, self._cut))(region, other)
+        for node in region.nodes:
+            node.restart()
+        self._sleep(1.0)
+        command.on_plan = lambda plan: self._history.empty(region, plan.holes)
+        command.recover()
+        world.stats["recoveries"] += bool(command.shown[0].survivors)
+        for _ in range(8):
+            run.clients[region].touch_kept(3)
+            self._sleep(0.4)
+
+    def _await_keeper(self, region):
+        """Return a node with a copy of the catalog when it is in step, and no copy is missing; else None."""
+        self._world.run(self._run.faults_until + 2.0)
+        node = self._rng.choice(region.nodes)
+        if not self._await(lambda: all(map(region.is_whole_but_for, region.nodes))):
+            return None
+        keepers = [each for each in region.nodes if CATALOG_GROUP in each.replicas]
+        node = min(keepers, key=lambda each: (len(each.replicas), each is not node))
+        is_in_step = self._world.run(
+            self._world.now + 3.0, lambda: self._history.is_in_step(region, node)
+        )
+        return node if is_in_step else None

@@ -4,6 +4,7 @@ Unlike the product, this history forgets no deletion. A restore takes a table ba
 """
 
 import math
+import re
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -16,6 +17,7 @@ from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION
 from storagenode.replicas.replica import Replica
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.mixed.global_tables.installation import HOURS_S
 from tests.simulation.parts import Part
 
 ROW_KEY = table_key(TABLE)
@@ -88,7 +90,7 @@ class Table:
 
 def name_of(key):
     """Return the sort key of an item, for reports."""
-    return key[-1:].decode()
+    return re.search(rb"[a-z0-9]+$", key)[0].decode()
 
 
 class History(Part):
@@ -143,6 +145,22 @@ class History(Part):
         self._applied[region] = dict(applied)
         if table:
             self.add(replace(table.copy(), restored_at=self._installation.now()))
+
+    def is_in_step(self, region, node):
+        """Return whether a storage node has applied all that any replica of its partitions has."""
+        applied = self._applied[region]
+        return all(it.applied_index >= applied.get(group, 0) for group, it in node.replicas.items())
+
+    def empty(self, region, holes):
+        """Note that these ranges of a recovery's plan begin again without items."""
+        table = self.tables.get(region)
+        for hole in holes:
+            self._applied[region].pop(hole.row.group, None)
+            if table and table.row.table_id == hole.row.table_id and not hole.row.index:
+                keyspace = hole.start[:KEYSPACE_SIZE]
+                for key in [it for it in table.items if hole.start <= keyspace + it < hole.end]:
+                    del table.items[key]
+                    self._world.stats["items lost with all their disks"] += bool(table.global_id)
 
     def replicas(self, global_id, since=math.inf):
         """Return the tables that have been replicas of a global table since a time; by default, that are now."""
@@ -206,7 +224,7 @@ class History(Part):
                 if outcome.cause == CAUSE_EXPIRY:
                     self._check_expiry(table, key, new, has_replicas=bool(versions))
                 self.numbers.add((region.name, number))
-                self._write(table, key, new, has_replicas=bool(replica.feed.sent))
+                self._write(table, key, new, has_replicas=replica.feed.is_global)
 
     def _check_expiry(self, table, key, new, *, has_replicas):
         old = table.held(key)
@@ -226,6 +244,9 @@ class History(Part):
             if not has_replicas:
                 self._regional_deletions[key, new.version] = new.since
         self._world.stats["versions written"] += 1
+        # An expiry has the stamp of its item.
+        if new.body and abs(lead_s := new.version[0] / 1e6 - new.since) > HOURS_S / 2:
+            self._world.stats[f"stamps that are hours {'ahead' if lead_s > 0 else 'behind'}"] += 1
         self._written[key, new.version] = new
         table.items[key] = (*table.items.get(key, ()), new)
 

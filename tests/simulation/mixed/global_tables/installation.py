@@ -1,5 +1,6 @@
 """Two or three regions, with the links between them, their clocks and the copies of their disks."""
 
+import random
 from dataclasses import replace
 from itertools import permutations
 
@@ -16,6 +17,29 @@ from tests.simulation.mixed.beside_regions import SpareDrains, has_drains
 from tests.simulation.operator.terminal import Terminal
 from tests.simulation.regions.links import RegionNetwork, region_of
 from tests.simulation.regions.play import REGIONS
+
+HOURS_S = 2 * 3600.0
+WRONG_S = 5.0
+"""A region's clocks are wrong for so long at most."""
+
+
+def _draws(what, share, seed):
+    return random.Random(f"{what} {seed}").random() < share
+
+
+def has_wrong_clocks(seed):
+    """Return whether a run sets clocks wrong. It needs the pause of deletions, which costs time after every jump."""
+    return _draws("wrong clocks", 0.4, seed)
+
+
+def has_recoveries(seed):
+    """Return whether a region has so many nodes that a partition can lose all its disks, and the catalog keep one."""
+    return _draws("recoveries", 0.4, seed) and not has_drains(seed)
+
+
+def retention_s(seed):
+    """Return for how long deletions are kept. With the longer time, a stamp can be hours old and not too old."""
+    return 3 * HOURS_S if has_wrong_clocks(seed) and _draws("retention", 0.5, seed) else 600.0
 
 
 class Links(RegionNetwork):
@@ -39,7 +63,7 @@ class Region(Cluster):
         self.letter, self.name = letter, REGIONS[letter]
         self.endpoint = endpoints[self.name]
         nodes = 3 if world.rng.random() < 0.1 else 1
-        if has_drains(world.seed) and letter == "a":
+        if (has_drains(world.seed) or has_recoveries(world.seed)) and letter == "a":
             nodes = 4
         site = Site(self.name, f"{letter}.", endpoints, nodes, routers=1)
         super().__init__(world, directory, site, network)
@@ -47,6 +71,7 @@ class Region(Cluster):
         admin = self.admins[0]
         admin.options = replace(admin.options, triggers=TriggerOptions(hosts=self.name))
         self.terminal, self.drains = Terminal(self), SpareDrains(self)
+        self.drains.is_on &= has_drains(world.seed)
 
     def __repr__(self):
         return self.letter
@@ -80,8 +105,13 @@ class Installation:
     """All regions of a run.
 
     Attributes:
-        spread_s: No region's time is further behind `now`.
+        skew_s: How far the regions' right clocks are set apart, at most.
+        spread_s: No region's time is further behind `now`, unless its clocks are wrong.
+        wrong_until: When the last wrong clocks are corrected.
+        ahead_until: No stamp of a wrong clock lies after this Unix time.
     """
+
+    wrong_until = ahead_until = 0.0
 
     def __init__(self, world, directory):
         self.world, self.links = world, Links(world)
@@ -94,7 +124,7 @@ class Installation:
             for process in region.processes:
                 process.wall_offset_s += ahead_s
         self._lead_s = max(each.wall_offset_s for each in world.processes) + CLOCK_MARGIN_S
-        self.spread_s = skew_s + 2 * CLOCK_MARGIN_S
+        self.skew_s, self.spread_s = skew_s, skew_s + 2 * CLOCK_MARGIN_S
 
     def now(self):
         """Return a Unix time that no clock has reached. It dates all that the checkers record."""
@@ -112,12 +142,28 @@ class Installation:
 
     def pass_time(self, seconds):
         """Advance all wall clocks, and wait until the regions' time has followed them."""
+        self.world.run(self.wrong_until)
         self.world.log("TIME PASSES", seconds)
         self.links.lose()
         self._lead_s += seconds
         for process in self.world.processes:
             process.wall_offset_s += seconds
         self.sleep(2 * POLL_S)
+
+    def set_clocks(self, region, error_s, for_s):
+        """Let all clocks of a region be wrong for some seconds."""
+        self.world.run(self.wrong_until)
+
+        def set_to(error_s):
+            self.world.log("CLOCKS", region, error_s)
+            for process in region.processes:
+                process.wall_error_s = error_s
+
+        set_to(error_s)
+        self.world.after(for_s, set_to, 0.0)
+        self.wrong_until = self.world.now + for_s + 2 * POLL_S
+        if error_s > 0:
+            self.ahead_until = self.now() + for_s + error_s
 
     def mend(self):
         """Mend all links, and start all processes."""

@@ -15,7 +15,8 @@ from tests.simulation.mixed.global_tables.history import Table, name_of
 CREATE_TABLE, DELETE_TABLE = "CreateTable", "DeleteTable"
 CREATE, DROP, DISASSOCIATE = "Create", "Delete", "Disassociate"
 ABANDON, REMOVE, ACCEPT_LOSS = "abandon-changes", "remove", "accept-loss"
-RESTORE = "restore"
+RESTORE, RECOVER = "restore", "recover"
+SETBACKS = (RESTORE, RECOVER)
 DEPARTURES = (DELETE_TABLE, DROP, DISASSOCIATE, REMOVE, ACCEPT_LOSS)
 
 
@@ -43,7 +44,8 @@ class Lifecycle:
         epochs: When each epoch first appeared in any region.
     """
 
-    def __init__(self, installation, history):
+    def __init__(self, installation, history, answers):
+        self._answers = answers
         self._world, self._now, self._history = installation.world, installation.now, history
         self.orders, self.calm_at, self.epochs = [], 0.0, {}
         self._left_at = {}
@@ -52,6 +54,8 @@ class Lifecycle:
     def note(self, kind, by, target=None):
         """Record an order before it is sent, and return it."""
         self.orders.append(order := Order(kind, by, target or by, self._now()))
+        if kind not in (CREATE_TABLE, CREATE, RECOVER):
+            self._answers.disturb()
         self._world.log("ORDER", kind, "in", by, "for", order.target)
         return order
 
@@ -104,7 +108,7 @@ class Lifecycle:
             table.memberships[table.global_id] = math.inf
             self.epochs.setdefault(epoch_of(replication), now)
         if state_of(table) == State.STALE and not was_stale:
-            if not self.sent(RESTORE, REMOVE, since=self.calm_at):
+            if not self.sent(*SETBACKS, REMOVE, since=self.calm_at):
                 self._world.violate("stale-without-cause", table)
             table.was_stale = True
             took_effect("a replica that was restored from too old a copy became stale")
@@ -136,11 +140,11 @@ class Lifecycle:
 
     def _may_have_lost(self, region, global_id):
         """Return whether a restore has taken a region's replica, or its memory of that replica's end."""
-        own = self.sent(RESTORE, target=region)
+        own = self.sent(*SETBACKS, target=region)
         return (
             own
             and own[-1].at >= self._left_at.get((region, global_id), 0.0)
-            and self.sent(RESTORE, since=self.calm_at)
+            and self.sent(*SETBACKS, since=self.calm_at)
         )
 
     def _open(self, table):
@@ -174,7 +178,7 @@ class Lifecycle:
         if lacking or not sources:
             self._world.violate("opened-unfilled", (table, sources, lacking))
         self._world.stats["replicas filled"] += 1
-        if self.sent(RESTORE, since=table.made_at):
+        if self.sent(*SETBACKS, since=table.made_at):
             took_effect("a replica was filled although a region was restored meanwhile")
 
     def _close(self, table):
@@ -222,7 +226,7 @@ class Lifecycle:
         """Check that drops alone have not taken the last table with an item."""
         present = self._history.tables.values()
         has_heir = any(each in present and not each.is_withheld for each in heirs)
-        is_excused = self.sent(DELETE_TABLE, RESTORE, REMOVE, since=self.calm_at)
+        is_excused = self.sent(DELETE_TABLE, *SETBACKS, REMOVE, since=self.calm_at)
         if (lost or not has_heir) and not is_excused:
             self._world.violate("last-replica-dropped", (table, lost))
 

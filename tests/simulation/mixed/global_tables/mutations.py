@@ -7,13 +7,17 @@ from admin.control.tables import region_jobs
 from datamodel.catalog.global_tables import next_steps
 from datamodel.catalog.global_tables.members import Event
 from datamodel.catalog.global_tables.next_steps import Action
-from proto.wire.region_messages import Repairs
+from proto.wire.region_messages import Repairs, Sending
 from router.regions import exchanges
+from runtime.cluster import table_rules
+from storagenode.feed import feed_state
+from storagenode.replicas.leading import versions
 from storagenode.workers.regions import source
 from tests.simulation.clusters.mutations.all_rules import MUTATIONS as OF_CLUSTERS
 from tests.simulation.patching import Patch, yes
 
 _newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges.without_replica
+_replication_rule, _doubted_upto_us = table_rules._replication_rule, versions.doubted_upto_us
 
 
 class Bug(NamedTuple):
@@ -44,6 +48,14 @@ async def _create_for_anyone(namesake, theirs, call):
     if namesake is None:
         return await exchanges._create(theirs, call)
     return await _without_replica(namesake, theirs, call)
+
+
+def _rule_only_with_peers(table):
+    return _replication_rule(table) if table.replication and table.replication.peers else None
+
+
+def _doubt_only_pushes(*arguments, is_pulled):
+    return 0 if is_pulled else _doubted_upto_us(*arguments, is_pulled=False)
 
 
 BUGS = {
@@ -79,6 +91,26 @@ BUGS = {
         "pass_time",
         "not-up-to-date",
         (verdicts._Evidence, "by_proof", lambda *_: (verdicts.UP_TO_DATE, "")),
+    ),
+    "a table without peers keeps no deletions": Bug(
+        "restore_after_changes",
+        "deletion-undone",
+        (table_rules, "_replication_rule", _rule_only_with_peers),
+    ),
+    "a repair brings items of any age": Bug(
+        "restore_after_changes",
+        "deletion-undone",
+        (versions, "doubted_upto_us", _doubt_only_pushes),
+    ),
+    "a range that begins empty serves at once": Bug(
+        "recover",
+        "false-absence",
+        (feed_state, "first_repairs", lambda _, now_us: Repairs(floor_us=now_us)),
+    ),
+    "a backlog is as old as its stamps": Bug(
+        "set_clocks",
+        "not-up-to-date",
+        (Sending, "since_us", lambda _, oldest_us, now_us: min(oldest_us, now_us)),
     ),
 }
 MUTATIONS = OF_CLUSTERS | {name: bug.patch for name, bug in BUGS.items()}

@@ -16,15 +16,24 @@ from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import Process
 from tests.simulation.mixed.beside_regions import has_vectors
+from tests.simulation.mixed.global_tables.answers import Answers
 from tests.simulation.mixed.global_tables.application import VECTOR_INDEX, Clients, Function
 from tests.simulation.mixed.global_tables.claims import UP_TO_DATE, Claims
 from tests.simulation.mixed.global_tables.events import Events
 from tests.simulation.mixed.global_tables.history import History
-from tests.simulation.mixed.global_tables.installation import Installation
+from tests.simulation.mixed.global_tables.installation import (
+    WRONG_S,
+    Installation,
+    has_wrong_clocks,
+    retention_s,
+)
 from tests.simulation.mixed.global_tables.lifecycle import (
+    ABANDON,
     ACCEPT_LOSS,
     CREATE_TABLE,
+    REMOVE,
     RESTORE,
+    SETBACKS,
     Lifecycle,
     state_of,
 )
@@ -59,15 +68,26 @@ class Run(Preset):
     settle_s = 60.0
     faults_until = 0.0
 
+    @classmethod
+    def bounds_of(cls, seed):
+        return (
+            *cls.bounds,
+            (processes, "DELETION_PAUSE_S", WRONG_S + 2.0 if has_wrong_clocks(seed) else 0.0),
+            (processes, "REGION_DELETION_RETENTION_S", retention_s(seed)),
+        )
+
     def __init__(self, world, directory, error_log):
         self.world, rng = world, world.rng
         self.installation = Installation(world, directory)
         self.history = History(self.installation)
-        self.lifecycle = Lifecycle(self.installation, self.history)
-        self.claims = Claims(self.installation, self.history, self.lifecycle)
+        self.answers = Answers(self.installation)
+        self.lifecycle = Lifecycle(self.installation, self.history, self.answers)
+        self.claims = Claims(self.installation, self.history, self.lifecycle, self.answers)
         self.parts = [self.history, self.claims]
         self._regions, self._tables, numbers = self.installation.regions, self.history.tables, [0]
-        self.clients = {each: Clients(each, numbers, self.history) for each in self._regions}
+        self.clients = {
+            each: Clients(each, numbers, self.history, self.answers) for each in self._regions
+        }
         self._functions = {each: Function(each) for each in self._regions if rng.random() < 0.3}
         self._events = Events(self)
         self._helped_at = 0.0
@@ -76,11 +96,13 @@ class Run(Preset):
     def play(self, event=""):
         """Play the run. A search saves time with `event`, the name of the only one that happens."""
         rng = self.world.rng
+        if event and not self._events.can_draw(event):
+            return
         for region in self._regions:
             call(region, "ListTables")
             self.clients[region].begin(1)
         for _ in range(1 if event else ROUNDS):
-            self._spread()
+            self.spread()
             for _ in range(1 if event else rng.randint(2, 5)):
                 self._events.draw(event)
             self.settle()
@@ -103,7 +125,17 @@ class Run(Preset):
         order = self.lifecycle.note(CREATE_TABLE, region)
         self._events.ask(region, CREATE_TABLE, order, **members, StreamSpecification=STREAM)
 
-    def _spread(self):
+    def failed_beside(self, region):
+        """Return the regions whose replicas a region lists as failed."""
+        table = self._tables.get(region)
+        members = members_of(table.row.replication) if table and table.global_id else {}
+        return [
+            self.installation.named(name)
+            for name, it in members.items()
+            if it.state == State.FAILED and name != region.name
+        ]
+
+    def spread(self):
         """Give all regions replicas of one table, and delete the regional tables that are in the way."""
         rng, events, tables = self.world.rng, self._events, self._tables
         self.resume()
@@ -113,6 +145,8 @@ class Run(Preset):
             if rng.random() < 0.5:
                 call(home, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=EXPIRY)
             self.clients[home].crowd(60, 0.5)
+            for _ in range(4):
+                self.clients[home].keep_one()
         home = rng.choice(self.members() or list(tables))
         others = [each for each in self._regions if each not in (home, *self.members())]
         for region in others:
@@ -137,7 +171,7 @@ class Run(Preset):
         """End the faults and pause the clients. Wait until the regions agree, and say so."""
         world, events = self.world, self._events
         world.log("STEP", "settle")
-        world.run(self.faults_until)
+        world.run(max(self.faults_until, self.installation.wrong_until))
         self.installation.mend()
         for region, clients in self.clients.items():
             clients.is_on = False
@@ -148,6 +182,7 @@ class Run(Preset):
         if any(each.by in events.copied and each.by in self.members() for each in restores):
             took_effect("a copy with a new identity took its region's place")
         self.lifecycle.calm_at = self.installation.now()
+        self.answers.rest(self.members())
 
     def _help(self):
         """Do what only an operator or a client can."""
@@ -160,11 +195,42 @@ class Run(Preset):
             elif table.global_id and table.row.status == "DELETING":
                 self._save_last(table)
             elif table.global_id:
-                self._drop_failed(table)
+                self._replace_failed(table)
+        self._help_refused()
         for region in events.copied:
             region.terminal.quorate("regions", "take-over")
         for region, other in self._strangers():
             events.add_region(region, other)
+        if (lead_s := self.installation.ahead_until - self.installation.now()) > 0:
+            self.installation.pass_time(lead_s)  # the manual says to wait
+
+    def _help_refused(self):
+        """Act on what only `quorate regions` shows: items that others refuse, and keys that no replica has left."""
+        if not self.members():
+            return
+        verdicts = self.claims.read_verdicts(self.world.rng.choice(self.members()))
+        for region, verdict in verdicts.items():
+            table = self._tables.get(region)
+            if (
+                table is None
+                or table.is_withheld
+                or not (verdict["is_refused"] or verdict["state"] == "stranded")
+            ):
+                continue
+            calm_at = self.lifecycle.calm_at
+            if (
+                not self.lifecycle.sent(*SETBACKS, REMOVE, since=calm_at)
+                and self.installation.wrong_until < self.answers.rested_at
+            ):
+                self.world.violate("refused-without-cause", verdict)
+            if not verdict["is_refused"]:
+                self._events.command(ACCEPT_LOSS, region, TABLE)
+                return
+            took_effect("a replica was replaced because the others refused its old items")
+            self.world.stats["replicas with refused items"] += 1
+            self._events.delete_table(region)
+            self._events.command(ABANDON, region, TABLE)
+            return
 
     def _strangers(self):
         """Yield each region with another one whose address it lacks."""
@@ -204,12 +270,14 @@ class Run(Preset):
             else:
                 self._events.add_replica(table.region, heir)
 
-    def _drop_failed(self, table):
-        members = members_of(table.row.replication)
-        for replica in table.row.replication.replicas:
-            if members[replica.region].state == State.FAILED:
-                took_effect("a replica failed because its name was taken")
-                self._events.drop(table.region, self.installation.named(replica.region))
+    def _replace_failed(self, table):
+        """Remove a failed replica, or make it again once its name is free."""
+        for region in self.failed_beside(table.region):
+            took_effect("a replica failed because its name was taken")
+            if self.world.rng.random() < 0.4:
+                self._events.drop(table.region, region)
+            elif region not in self._tables or not self._tables[region].global_id:
+                self._events.create(table.region, region)
 
     def difference(self):
         return (
@@ -267,6 +335,8 @@ class Run(Preset):
             self._wait(lambda: any(map(self._unexpired, self._tables.values())), "never-expired")
         self._wait(self.difference, "not-converged")
         if self._remembering():
+            if (kept_s := retention_s(self.world.seed)) > MARGIN_S:
+                self.installation.pass_time(kept_s)
             await_forgetting(self.world, self._remembering, self.installation.pass_time)
             took_effect("the regions of a mixed run forgot their deletions")
 

@@ -19,6 +19,19 @@ def test_regions_agree_after_commands_and_restores():
     assert stats["proofs checked"]
 
 
+@pytest.mark.parametrize(
+    ("event", "effect"),
+    [
+        ("recover", "items lost with all their disks"),
+        ("restore_with_wrong_clocks", "stamps that are hours behind"),
+        ("set_clocks", "stamps that are hours ahead"),
+    ],
+)
+def test_an_event_takes_effect_and_the_regions_agree(event, effect):
+    simulate = SIMULATORS["mixed"].simulate
+    assert any(simulate(seed, event=event).stats[effect] for seed in range(60))
+
+
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_found(name):
     bug = BUGS[name]
