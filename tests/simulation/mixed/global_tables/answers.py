@@ -2,8 +2,8 @@
 
 Each write gives its item a value that no other write has. A table that has shown one value of an item, and later
 acknowledges or shows another state, has replaced that value, whatever the clocks say. It must never show it again.
-A replica that is called up to date owes all that the other members owed before. A restore takes back what one region
-owes to the time of its copy, and nothing of the others.
+A replica that is called up to date owes all that the other members owed before. A restore takes back what one
+region owes to the time of its copy, and nothing of the others.
 """
 
 from collections import defaultdict

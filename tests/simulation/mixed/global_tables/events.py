@@ -16,6 +16,7 @@ from tests.simulation.mixed.global_tables.installation import (
     HOURS_S,
     WRONG_S,
     has_recoveries,
+    has_rewinds,
     has_wrong_clocks,
 )
 from tests.simulation.mixed.global_tables.lifecycle import (
@@ -29,6 +30,7 @@ from tests.simulation.mixed.global_tables.lifecycle import (
     REMOVE,
     RESTORE,
 )
+from tests.simulation.mixed.global_tables.rewinds import Rewinds
 from tests.simulation.parts import attempt
 from tests.simulation.regions.membership import MAY_BE_REFUSED
 from tests.simulation.regions.play import MARGIN_S
@@ -51,6 +53,7 @@ class Events:
         self._history, self._lifecycle = run.history, run.lifecycle
         self._copies = {region: [] for region in self._regions}
         self._splits = {each: Splits(each, None, run.clients[each]) for each in self._regions}
+        self._rewinds = Rewinds(run)
         self.copied = []
         weights = {
             self.create: 3,
@@ -78,6 +81,8 @@ class Events:
         special = {self.recover: 10} if has_recoveries(seed) else {}
         if has_wrong_clocks(seed):
             special |= {self.set_clocks: 4, self.restore_with_wrong_clocks: 4}
+        if has_rewinds(seed):
+            special[self.rewind] = 10
         self._possible = weights | special
         # A restore or a removal excuses much that is otherwise a violation, so many runs have none.
         self._weights = {it: n for it, n in weights.items() if self._rng.random() < 0.6} or weights
@@ -98,6 +103,8 @@ class Events:
             self._installation.mend()
         if rng.random() < 0.4:
             self.copy_disks()
+        if has_rewinds(self._world.seed):
+            self._rewinds.note_moment()
         pair = self._pair()
         faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
         faults += (self._set_clocks,) * has_wrong_clocks(self._world.seed)
@@ -334,6 +341,23 @@ class Events:
         self._sleep(0.5)
         self._installation.pass_time(MARGIN_S)
         self._run.claims.read_verdicts(region)
+
+    def rewind(self, region, other):
+        """Rewind a region that may have heard late of the writes before the time, which is mostly a new one."""
+        rewinds, rng = self._rewinds, self._rng
+        self._sleep(2.0)  # until a new table's archive has begun
+        rng.choice((self._isolate, self._lose_calls, self._kill, self._split))(region, other)
+        self._run.clients[other].keep_one()
+        self._rush()
+        self._sleep(min(rewinds.slack_s, 2.0) + 0.5)
+        rewinds.note_moment()
+        self._run.clients[rng.choice((region, other))].delete_many()
+        self._rush()
+        self._installation.mend()
+        self._pause()
+        if rewinds.moments:
+            moment = rng.choice(rewinds.moments[rng.choice((-1, -1, 0)) :])
+            rewinds.rewind(rng.choice((region, region, other)), moment)
 
     # --- restores ---
 

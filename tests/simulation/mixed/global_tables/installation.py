@@ -9,6 +9,7 @@ from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, tab
 from datamodel.items.stored_items import open_record
 from runtime.clocks.cluster_clock import POLL_S
 from storagenode.engines.engine import DATA, data_range, deleted_range
+from tests.simulation.archives.store import SimStore
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import replace_disks, restore
@@ -28,13 +29,18 @@ def _draws(what, share, seed):
 
 
 def has_wrong_clocks(seed):
-    """Return whether a run sets clocks wrong. It needs the pause of deletions, which costs time after every jump."""
+    """Return whether a run sets clocks wrong. It needs the pause of deletions, which slows every jump."""
     return _draws("wrong clocks", 0.4, seed)
 
 
 def has_recoveries(seed):
-    """Return whether a region has so many nodes that a partition can lose all its disks, and the catalog keep one."""
+    """Return whether a region has four nodes, so that the catalog can outlast all disks of a partition."""
     return _draws("recoveries", 0.4, seed) and not has_drains(seed)
+
+
+def has_rewinds(seed):
+    """Return whether the tables have point-in-time recovery."""
+    return _draws("rewinds", 0.3, seed)
 
 
 def retention_s(seed):
@@ -115,6 +121,8 @@ class Installation:
 
     def __init__(self, world, directory):
         self.world, self.links = world, Links(world)
+        if has_rewinds(world.seed):
+            world.archive_store = SimStore(world)
         letters = world.rng.choice(("ab", "abc", "abc", "abc"))
         endpoints = {REGIONS[each]: f"{REGIONS[each]}:7200" for each in letters}
         self.regions = [Region(world, directory, each, endpoints, self.links) for each in letters]

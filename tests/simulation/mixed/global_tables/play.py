@@ -24,6 +24,7 @@ from tests.simulation.mixed.global_tables.history import History
 from tests.simulation.mixed.global_tables.installation import (
     WRONG_S,
     Installation,
+    has_rewinds,
     has_wrong_clocks,
     retention_s,
 )
@@ -45,6 +46,7 @@ from tests.simulation.strong.installation import RELAXED
 ROUNDS = 2
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 EXPIRY = {"Enabled": True, "AttributeName": "e"}
+RECOVERY = {"PointInTimeRecoveryEnabled": True}
 OPERATOR_S = 6.0
 """The operator looks so often for a replica that cannot go on by itself."""
 
@@ -160,6 +162,13 @@ class Run(Preset):
             self._wait(self._unsettled_members, "no-replica")
         for region, function in self._functions.items():
             function.follow(tables[region], self.installation.now)
+        for region in self._regions if has_rewinds(self.world.seed) else ():
+            call(
+                region,
+                "UpdateContinuousBackups",
+                TableName=TABLE,
+                PointInTimeRecoverySpecification=RECOVERY,
+            )
         events.copy_disks()
 
     def _wait(self, why_not, kind):
@@ -209,8 +218,9 @@ class Run(Preset):
         if not self.members():
             return
         verdicts = self.claims.read_verdicts(self.world.rng.choice(self.members()))
-        for region, verdict in verdicts.items():
-            table = self._tables.get(region)
+        restored = {each.by for each in self.lifecycle.sent(RESTORE, since=self.lifecycle.calm_at)}
+        for region in sorted(verdicts, key=lambda each: each not in restored):
+            table, verdict = self._tables.get(region), verdicts[region]
             if (
                 table is None
                 or table.is_withheld

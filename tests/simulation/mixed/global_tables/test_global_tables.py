@@ -25,6 +25,7 @@ def test_regions_agree_after_commands_and_restores():
         ("recover", "items lost with all their disks"),
         ("restore_with_wrong_clocks", "stamps that are hours behind"),
         ("set_clocks", "stamps that are hours ahead"),
+        ("rewind", "items rewound"),
     ],
 )
 def test_an_event_takes_effect_and_the_regions_agree(event, effect):
