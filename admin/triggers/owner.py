@@ -243,7 +243,7 @@ class Owner:
 
     def _target_of(self, row: TriggerRow) -> Target:
         if isinstance(row, DestinationRow):
-            return open_destination(self._context, row)
+            return open_destination(self._context, row, self._has_lease)
         stream = self._context.view.streams.get((row.table_id, row.label))
         if stream is not None and stream.status == "ENABLING":
             raise NotYet("the stream is being enabled")

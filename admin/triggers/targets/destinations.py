@@ -5,7 +5,7 @@ at most one change of an item, and the next waits until that has arrived.
 """
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from hashlib import md5
 from itertools import count
@@ -22,7 +22,7 @@ from admin.triggers.delivery.sources import stretch_of
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
-from admin.triggers.targets.kafka import TOO_LARGE, Producer
+from admin.triggers.targets.kafka import TOO_LARGE, Fence, Producer
 from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
@@ -253,9 +253,16 @@ class KinesisStream(Destination):
 class KafkaTopic(Destination):
     """A topic, keyed by item."""
 
-    def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
+    def __init__(
+        self, context: TriggerContext, row: DestinationRow, has_lease: Callable[[], bool]
+    ) -> None:
         super().__init__(context, row)
-        self._producer = Producer(context.options.kafka_config)
+        if not (cluster_id := context.admin.client.cluster_id):
+            raise NotYet("the cluster's id is not known yet")
+        # A table has one destination for a topic at a time. The row's id would not do: a restored cluster has the
+        # same, and a destination that is enabled again has another.
+        name = f"quorate:{cluster_id}:{row.table_name}:{self._address.name}"
+        self._producer = Producer(context.options.kafka_config, Fence(name, has_lease))
 
     def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change:
         """See `Target`."""
@@ -296,10 +303,12 @@ class KafkaTopic(Destination):
         self._producer.close()
 
 
-def open_destination(context: TriggerContext, row: DestinationRow) -> Destination:
+def open_destination(
+    context: TriggerContext, row: DestinationRow, has_lease: Callable[[], bool]
+) -> Destination:
     """Return a destination's target. Raises `TriggerError` if its table is gone."""
     return (
-        KafkaTopic(context, row)
+        KafkaTopic(context, row, has_lease)
         if parse_address(row.arn).service == "kafka"
         else KinesisStream(context, row)
     )

@@ -1,17 +1,34 @@
-"""A Kafka producer on librdkafka, whose threads do the work. It comes with the extra `quorate[kafka]`."""
+"""A Kafka producer on librdkafka, whose threads do the work. It comes with the extra `quorate[kafka]`.
+
+A lease cannot recall what an admin has already sent. So a destination sends in transactions, under a
+`transactional.id` that all its owners share. Each new client of librdkafka first initialises that id, which raises
+its epoch. The broker then aborts the open transaction, and refuses the messages of all earlier clients. A partition
+that has a message of the new epoch takes none of an older one, so this also protects consumers that read
+uncommitted messages.
+
+Invariants:
+
+1. A transaction begins only if the lease is held after the client was initialised. A successor claims the trigger,
+   and initialises, later than that, and so has a higher epoch. A former owner whose initialisation arrives late
+   fences its successor, but sends nothing, and the successor makes a new client.
+2. A message counts as arrived only once its transaction is committed.
+3. A client is dropped after any failure. The next one aborts its transaction, and fences its late messages.
+"""
 
 import asyncio
 import importlib
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.errors import Outage
-from admin.triggers.targets.kafka_config import KafkaConfig, read_config
+from admin.triggers.delivery.target import BATCH_BYTES_MAX
+from admin.triggers.targets.kafka_config import read_config
 from runtime.bulkheads.threads import MOUNTED_FILES, Threads
 
 log = logging.getLogger(__name__)
@@ -22,6 +39,15 @@ Message: TypeAlias = tuple[bytes, bytes | None]
 TOO_LARGE: Final = "MSG_SIZE_TOO_LARGE"
 METADATA_S: Final = 5.0
 """How long the brokers may take to describe a topic. The request blocks a thread, which cannot be cancelled."""
+COORDINATOR_S: Final = 10.0
+"""How long the brokers may take to initialise a client, or to commit a transaction. That blocks a thread too."""
+MESSAGE_TIMEOUT_MS: Final = 10_000
+"""How long librdkafka tries to deliver a message, unless the operator's file says otherwise."""
+TRANSACTION_MARGIN_MS: Final = 30_000
+"""How much longer than its messages' timeout a transaction may stay open. Then the broker aborts it.
+
+Consumers of committed messages wait that long if an admin dies in a transaction and no other takes over.
+"""
 TOPIC_CHECKS: Final = 10
 """How often a topic that the broker does not know is asked for again, before it counts as missing."""
 TOPIC_CHECK_PAUSE_S: Final = 0.5
@@ -32,81 +58,82 @@ POLL_S_MAX: Final = 0.05
 Polling begins at a millisecond and slows down, so a quick broker adds little delay, and an outage costs little CPU.
 """
 
-_THREADS: Final = Threads("kafka", 16, 6 * METADATA_S)
+_THREADS: Final = Threads("kafka", 64, 3 * COORDINATOR_S)
 _DEFAULTS: Final = {
     "client.id": "quorate",
     "partitioner": "murmur2_random",  # as Java's clients, so that topics can be joined by key
     "linger.ms": "1",
-    "message.timeout.ms": "10000",
     "message.max.bytes": str(16 << 20),  # above any change, so that the topic's own limit decides
-    "log_level": "2",  # the failures of connections come to `Producer._note_failure` instead
+    "log_level": "2",  # the failures of connections come to `_Client._note_failure` instead
 }
 _SIZE_ERRORS: Final = (TOO_LARGE, "RECORD_LIST_TOO_LARGE")
 _UNREACHED: Final = ("_TRANSPORT", "_TIMED_OUT", "_MSG_TIMED_OUT", "_RESOLVE", "_ALL_BROKERS_DOWN")
 """The errors of an operation that no broker has answered. They do not say why."""
-_OF_THE_TOPIC: Final = frozenset(
-    {"_UNKNOWN_TOPIC", "_UNKNOWN_PARTITION", "UNKNOWN_TOPIC_OR_PART", "TOPIC_AUTHORIZATION_FAILED"}
-)
-"""librdkafka remembers these until it next refreshes its metadata, which can take minutes."""
 _NOT_ADMITTED: Final = ("_AUTHENTICATION", "_SSL")
 _NO_KERBEROS: Final = (
     "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER. "
     "Kerberos (GSSAPI), which is the default, is not in this build of confluent-kafka"
 )
+_FENCED: Final = ("_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH")
+_CONSEQUENCES: Final = ("_STATE", "_PURGE_QUEUE", "_PURGE_INFLIGHT", "OUT_OF_ORDER_SEQUENCE_NUMBER")
+"""What the other messages of a transaction get once one has failed."""
+_NO_COORDINATOR: Final = (
+    "no broker coordinates transactions. With fewer than three brokers, lower their "
+    "transaction.state.log.replication.factor and transaction.state.log.min.isr"
+)
 
 
-class Producer:
-    """One trigger's producer. It connects at its first use; every failure of that is a `TriggerError`.
+class Fence(NamedTuple):
+    """What keeps a destination's former owners from writing after the present one."""
 
-    It keeps librdkafka's producer through outages. A message that has timed out may still be on its way to a
-    broker. The same producer sends the retry under a higher epoch, so the broker refuses the late copy. The copy of
-    an earlier producer would be written, perhaps after a newer change of its item.
+    transactional_id: str
+    has_lease: Callable[[], bool]
+
+
+def _timeouts(properties: Mapping[str, str], fence: Fence | None) -> dict[str, str]:
+    """Return the default timeouts. librdkafka refuses a transaction's that is shorter than a message's."""
+    given = properties.get("message.timeout.ms") or properties.get("delivery.timeout.ms", "")
+    message_ms = int(given) if given.isdecimal() else MESSAGE_TIMEOUT_MS
+    timeouts = {"message.timeout.ms": str(message_ms)}
+    if fence is not None:
+        timeouts["transaction.timeout.ms"] = str(message_ms + TRANSACTION_MARGIN_MS)
+    return timeouts
+
+
+class _Client:
+    """One producer of librdkafka, from its creation to its first failure.
+
+    Only `_raw` refers to that producer for long. Destroying it waits for its threads, which may hang in a name
+    server, so the last reference must not be dropped on the event loop.
     """
 
-    def __init__(self, file: Path | None) -> None:
-        self._file = file
-        self._config: KafkaConfig | None = None
-        self._library: Any = None
-        self._client: Any = None
-        self._failure: Any = None  # why a connection has failed since a broker last answered
-        self._unanswered = 0
-        self._splitting = asyncio.Lock()
-
-    async def open(self) -> Any:
-        """Return librdkafka's producer."""
-        if self._client is not None:
-            return self._client
-        config = await self._read_config()
-        if self._client is None:  # or another lane has made it meanwhile
-            self._config, self._failure = config, None
-            try:
-                self._library = importlib.import_module("confluent_kafka")
-            except ImportError:
-                raise TriggerError(
-                    "The admins need Kafka's client: pip install 'quorate[kafka]'"
-                ) from None
-            # Idempotence implies that all replicas acknowledge, and keeps the order when librdkafka retries.
-            fixed = {"enable.idempotence": "true", "error_cb": self._note_failure}
-            try:
-                self._client = self._library.Producer(
-                    {**_DEFAULTS, **self._config.properties, **fixed}, logger=log
-                )
-            except self._library.KafkaException as error:
-                reason = error.args[0].str()
-                reason = _NO_KERBEROS if "SASL mechanism GSSAPI" in reason else reason
-                raise TriggerError(f"--kafka-config: {reason}") from None
-        return self._client
-
-    async def _read_config(self) -> KafkaConfig:
+    def __init__(self, properties: Mapping[str, str], fence: Fence | None) -> None:
         try:
-            return await MOUNTED_FILES.run(read_config, self._file)
-        except TimeoutError as error:
-            raise Outage(f"--kafka-config: {error}") from None
+            library = importlib.import_module("confluent_kafka")
+        except ImportError:
+            raise TriggerError(
+                "The admins need Kafka's client: pip install 'quorate[kafka]'"
+            ) from None
+        self._fence, self._exception = fence, library.KafkaException
+        self._is_initialised = False
+        self._failure: Any = None  # why a connection has failed since a broker last answered
+        # Idempotence implies that all replicas acknowledge, and keeps the order when librdkafka retries.
+        fixed = {"enable.idempotence": "true", "error_cb": self._note_failure}
+        if fence is not None:
+            fixed["transactional.id"] = fence.transactional_id
+        try:
+            self._raw: Any = library.Producer(
+                {**_DEFAULTS, **_timeouts(properties, fence), **properties, **fixed}, logger=log
+            )
+        except self._exception as error:
+            reason = error.args[0].str()
+            reason = _NO_KERBEROS if "SASL mechanism GSSAPI" in reason else reason
+            raise TriggerError(f"--kafka-config: {reason}") from None
 
     def _note_failure(self, error: Any) -> None:
         """Keep the reason of a failed connection, which librdkafka reports in no other place."""
         if error.fatal():
-            raise self._library.KafkaException(error)  # it comes out of `poll`
+            raise self._exception(error)  # it comes out of `poll`
         known = self._failure and self._failure.name()
         # A refusal says more than the broken connections that follow it.
         if error.name() == "_ALL_BROKERS_DOWN" or known in _NOT_ADMITTED:
@@ -122,57 +149,192 @@ class Producer:
             return f"{name}: {self._failure.str()}"
         return TOO_LARGE if name in _SIZE_ERRORS else name
 
-    async def check_topic(self, topic: str) -> None:
-        """Raise `TriggerError` unless the topic exists or is being created, and `Outage` if no broker answers."""
-        error = await self._error_of(topic)
-        for _ in range(TOPIC_CHECKS):
-            # With KRaft, a broker gives this answer also for a topic that it has just begun to create.
-            if error is not None and error.name() == "UNKNOWN_TOPIC_OR_PART":
-                await asyncio.sleep(TOPIC_CHECK_PAUSE_S)
-                error = await self._error_of(topic)
-        if error is None or error.name() == "LEADER_NOT_AVAILABLE":
-            return
+    def error_for(self, subject: str, error: Any) -> TriggerError:
+        """Return what to raise for an error of librdkafka: an `Outage`, unless a broker has refused something."""
         if error.name() not in _UNREACHED:
-            raise TriggerError(f"Kafka topic {topic}: {error.str()}")
+            return TriggerError(f"{subject}: {error.str()}")
+        with suppress(self._exception):
+            self._raw.poll(0)  # this calls `_note_failure`
         is_refused = self._failure is not None and self._failure.name() in _NOT_ADMITTED
-        raise (TriggerError if is_refused else Outage)(
-            f"Kafka topic {topic}: {self._explained(error)}"
+        return (TriggerError if is_refused else Outage)(f"{subject}: {self._explained(error)}")
+
+    async def _ask(self, subject: str, request: Callable[[], Any]) -> Any:
+        """Return the error of a request that blocks: the one that it raises or returns, if any."""
+        try:
+            return await _THREADS.run(request)
+        except TimeoutError as error:
+            raise Outage(f"{subject}: {error}") from None
+        except self._exception as failure:
+            return failure.args[0]
+
+    async def error_of(self, topic: str) -> Any:
+        """Return why the brokers do not describe a topic; None if they do."""
+        return await self._ask(
+            f"Kafka topic {topic}",
+            lambda: self._raw.list_topics(topic, METADATA_S).topics[topic].error,
         )
 
-    async def _error_of(self, topic: str) -> Any:
-        client = await self.open()
-        try:
-            metadata = await _THREADS.run(client.list_topics, topic, METADATA_S)
-        except TimeoutError as error:
-            raise Outage(f"Kafka topic {topic}: {error}") from None
-        except self._library.KafkaException as failure:
-            with suppress(self._library.KafkaException):
-                client.poll(0)  # this calls `_note_failure`
-            return failure.args[0]
-        return metadata.topics[topic].error
+    async def _coordinate(self, method: str) -> None:
+        """Call one of librdkafka's methods that wait for the coordinator of transactions."""
+        assert self._fence is not None
+        subject = f"Kafka's transactional id {self._fence.transactional_id}"
+        error = await self._ask(subject, lambda: getattr(self._raw, method)(COORDINATOR_S))
+        if error is None:
+            return
+        if error.name() == "TRANSACTIONAL_ID_AUTHORIZATION_FAILED":
+            raise TriggerError(f"{subject}: the admins' user needs the permission to write to it")
+        if error.name() in _FENCED:
+            raise Outage(f"{subject}: another producer has taken it, or a transaction timed out")
+        raised = self.error_for(subject, error)
+        if isinstance(raised, Outage) and self._failure is None and not self._is_initialised:
+            raise Outage(f"{subject}: the brokers do not answer, or {_NO_COORDINATOR}")
+        raise raised
+
+    async def take_over(self) -> None:
+        """Fence all earlier clients, once. Raises `TriggerError`, also if this one may not send now."""
+        if self._fence is None:
+            return
+        if not self._is_initialised and self._fence.has_lease():
+            await self._coordinate("init_transactions")
+            self._is_initialised = True
+        if not (self._is_initialised and self._fence.has_lease()):
+            raise Outage("The admin's lease on its triggers has run out")
 
     async def send(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        """Send messages with different keys. Returns each one's error, empty if the broker has it.
+        """Send messages, in one transaction if there is a fence. The result is that of `Producer.send`."""
+        await self.take_over()
+        refused: dict[int, str] = {}  # by librdkafka itself, which leaves the transaction intact
+        answers: dict[int, str] = {}
 
-        A broker applies its limit to a whole batch, and refuses every message in it. So refused messages are sent
-        again in ever smaller parts, and `TOO_LARGE` is returned only for one that was refused alone.
+        def answered(number: int, error: Any, _message: object) -> None:
+            answers[number] = "" if error is None else self._explained(error)
+
+        def has_ended() -> bool:
+            self._raw.poll(0)
+            return len(refused) + len(answers) == len(messages)
+
+        try:
+            if self._fence is not None:
+                self._raw.begin_transaction()
+            for number, (key, value) in enumerate(messages):
+                try:
+                    self._raw.produce(topic, value, key, on_delivery=partial(answered, number))
+                except BufferError:
+                    refused[number] = "_QUEUE_FULL"
+                except self._exception as error:
+                    if error.args[0].name() == "_FATAL":
+                        raise
+                    # `_STATE` means that an earlier message has failed the transaction.
+                    found = answers if error.args[0].name() == "_STATE" else refused
+                    found[number] = self._explained(error.args[0])
+            await _until(has_ended)
+        except self._exception as error:
+            raise TriggerError(f"Kafka topic {topic}: {error.args[0].str()}") from None
+        if not (failures := [each for each in answers.values() if each]):
+            self._failure = None
+        if self._fence is not None:
+            # One failure takes the whole transaction with it.
+            cause = min(failures, key=lambda each: each in _CONSEQUENCES, default="")
+            answers = dict.fromkeys(answers, cause)
+            if not cause:
+                await self._coordinate("commit_transaction")
+        answers |= refused
+        return [answers[number] for number in range(len(messages))]
+
+    def close(self) -> None:
+        """Drop what is not sent yet, and destroy the producer in a thread."""
+        self._raw.purge(blocking=False)
+        _THREADS.submit(setattr, self, "_raw", None)
+
+
+@dataclass(eq=False, slots=True)
+class _Call:
+    """Messages that wait for their turn, and then what has become of them."""
+
+    topic: str
+    messages: Sequence[Message]
+    result: list[str] | TriggerError | None = None
+
+
+class Producer:
+    """One trigger's producer. It connects at its first use; every failure of that is a `TriggerError`.
+
+    A client has one transaction at a time. So the calls of all partitions that wait for it share the next one.
+    Each new client reads the operator's file, and the certificates that it names, again.
+    """
+
+    def __init__(self, file: Path | None, fence: Fence | None = None) -> None:
+        """Create a producer. Without a fence, a late message can follow a newer one."""
+        self._file, self._fence = file, fence
+        self._client: _Client | None = None
+        self._waiting: list[_Call] = []
+        self._turn = asyncio.Lock()
+
+    async def open(self) -> _Client:
+        """Return the present client, or a new one."""
+        if self._client is None:
+            try:
+                properties = await MOUNTED_FILES.run(read_config, self._file)
+            except TimeoutError as error:
+                raise Outage(f"--kafka-config: {error}") from None
+            self._client = self._client or _Client(properties, self._fence)
+        return self._client
+
+    async def check_topic(self, topic: str) -> None:
+        """Raise `TriggerError` unless the topic exists or is being created, and transactions are permitted.
+
+        It is an `Outage` if no broker answers.
         """
-        async with self._splitting:
-            pass  # librdkafka would put these messages into one batch with the part that is being tried
-        errors = await self._attempt(topic, messages)
-        if refused := [place for place, error in enumerate(errors) if error == TOO_LARGE]:
-            async with self._splitting:
-                await _until(lambda: not self._unanswered)
-                results = await self._send_in_parts(topic, [messages[each] for each in refused])
-            for place, error in zip(refused, results, strict=True):
-                errors[place] = error
-        return errors
+        client = await self.open()
+        try:
+            error = await client.error_of(topic)
+            for _ in range(TOPIC_CHECKS):
+                # With KRaft, a broker gives this answer also for a topic that it has just begun to create.
+                if error is not None and error.name() == "UNKNOWN_TOPIC_OR_PART":
+                    await asyncio.sleep(TOPIC_CHECK_PAUSE_S)
+                    error = await client.error_of(topic)
+            if error is not None and error.name() != "LEADER_NOT_AVAILABLE":
+                raise client.error_for(f"Kafka topic {topic}", error)
+            await client.take_over()
+        except BaseException:
+            self.close()
+            raise
+
+    async def send(self, topic: str, messages: Sequence[Message]) -> list[str]:
+        """Send messages with different keys. Returns each one's error, empty if the broker has it."""
+        self._waiting.append(call := _Call(topic, messages))
+        try:
+            async with self._turn:
+                if call.result is None:
+                    await self._send_waiting(topic)
+        finally:
+            self._waiting.remove(call)
+        assert call.result is not None
+        if isinstance(call.result, TriggerError):
+            raise call.result
+        return call.result
+
+    async def _send_waiting(self, topic: str) -> None:
+        """Give a result to every call that waits for a topic. If this is cancelled, the next call does it."""
+        calls = [each for each in self._waiting if each.topic == topic and each.result is None]
+        try:
+            errors = await self._send_in_parts(topic, [m for each in calls for m in each.messages])
+        except TriggerError as error:
+            for call in calls:
+                call.result = error
+        else:
+            for call in calls:
+                call.result, errors = errors[: len(call.messages)], errors[len(call.messages) :]
 
     async def _send_in_parts(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        """Send messages while nobody else does. Each refusal halves the bytes that a part may have."""
+        """Send messages in parts of at most `BATCH_BYTES_MAX`, so that each can end within its timeout.
+
+        A broker applies its limit to a whole batch, and refuses every message in it. So each refusal halves the
+        bytes that a part may have, and `TOO_LARGE` is returned only for a message that was refused alone.
+        """
         sizes = [len(key) + len(value or b"") for key, value in messages]
         errors, waiting = [TOO_LARGE] * len(messages), list(range(len(messages)))
-        bytes_max = sum(sizes) // 2
+        bytes_max = BATCH_BYTES_MAX
         while waiting:
             length, size = 1, sizes[waiting[0]]
             while length < len(waiting) and size + sizes[waiting[length]] <= bytes_max:
@@ -192,51 +354,19 @@ class Producer:
 
     async def _attempt(self, topic: str, messages: Sequence[Message]) -> list[str]:
         client = await self.open()
-        errors: dict[int, str] = {}
-
-        def ended(number: int, error: Any, _message: object = None) -> None:
-            errors[number] = "" if error is None else self._explained(error)
-
-        def has_ended() -> bool:
-            client.poll(0)
-            return len(errors) == len(messages)
-
-        self._unanswered += 1
         try:
-            for number, (key, value) in enumerate(messages):
-                try:
-                    client.produce(topic, value, key, on_delivery=partial(ended, number))
-                except BufferError:
-                    errors[number] = "_QUEUE_FULL"
-                except self._library.KafkaException as error:
-                    if error.args[0].name() == "_FATAL":
-                        raise
-                    ended(number, error.args[0])
-            await _until(has_ended)
-        except self._library.KafkaException as error:
-            if self._client is client:
-                self.close()  # after a fatal error, only a new producer works
-            raise TriggerError(f"Kafka topic {topic}: {error.args[0].str()}") from None
-        finally:
-            self._unanswered -= 1
-        if not _OF_THE_TOPIC.isdisjoint(errors.values()):
+            errors = await client.send(topic, messages)
+        except BaseException:
             self.close()
-        elif set(errors.values()) - {"", TOO_LARGE}:
-            await self._follow_config()
-        else:
-            self._failure = None
-        return [errors[number] for number in range(len(messages))]
-
-    async def _follow_config(self) -> None:
-        """Have the next attempt make a new producer if the operator has changed its properties or certificates."""
-        with suppress(TriggerError):  # the file may be half written
-            if await self._read_config() != self._config:
-                self.close()
+            raise
+        if any(errors):
+            self.close()
+        return errors
 
     def close(self) -> None:
-        """Drop what is not sent yet: it must not arrive after another admin's newer changes."""
+        """Drop the client, with what it has not sent yet."""
         if self._client is not None:
-            self._client.purge(blocking=False)
+            self._client.close()
             self._client = None
 
 

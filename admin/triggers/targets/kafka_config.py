@@ -3,7 +3,6 @@
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -18,24 +17,8 @@ _NO_IAM: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class KafkaConfig:
-    """What a producer is made from. Two of these differ if the operator has changed the file or a certificate.
-
-    Attributes:
-        properties: For librdkafka.
-        modified_ns: When each file that a property names was last written.
-    """
-
-    properties: Mapping[str, str]
-    modified_ns: Mapping[str, int]
-
-    def __repr__(self) -> str:
-        return f"KafkaConfig({', '.join(self.properties)})"
-
-
-def read_config(file: Path | None) -> KafkaConfig:
-    """Read the file, which may hang. Raises `TriggerError`."""
+def read_config(file: Path | None) -> dict[str, str]:
+    """Return the properties for librdkafka. Reading them may hang. Raises `TriggerError`."""
     if file is None:
         raise TriggerError(
             "The cluster cannot reach Kafka: start its admins with --kafka-config FILE"
@@ -46,15 +29,13 @@ def read_config(file: Path | None) -> KafkaConfig:
         raise TriggerError(f"--kafka-config: {error.strerror}") from None
     except ValueError as error:
         raise TriggerError(f"--kafka-config: {error}") from None
-    modified_ns = {}
     for name, value in properties.items():
         if name.endswith(".location"):
-            with suppress(OSError, ValueError):  # librdkafka reports a missing file
-                modified_ns[name] = Path(value).stat().st_mtime_ns
-                # librdkafka reads it next, on the event loop. If it hangs, it must do so here.
-                with Path(value).open("rb") as named:
-                    named.read(KEY_FILE_BYTES_MAX)
-    return KafkaConfig(properties, modified_ns)
+            # librdkafka reads it next, on the event loop, and reports a missing file. If it hangs, it must do so
+            # here.
+            with suppress(OSError, ValueError), Path(value).open("rb") as named:
+                named.read(KEY_FILE_BYTES_MAX)
+    return properties
 
 
 def _parse(text: str) -> dict[str, str]:

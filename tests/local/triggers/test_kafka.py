@@ -9,7 +9,7 @@ import pytest
 
 from admin.triggers.context import TriggerError
 from admin.triggers.targets import kafka
-from admin.triggers.targets.kafka import TOO_LARGE, Producer
+from admin.triggers.targets.kafka import TOO_LARGE, Fence, Producer
 from quorate.testing import local
 from tests.local.database import on_loop
 from tests.support.servers.kafka_broker import OUT_OF_ORDER, kafka_broker
@@ -37,10 +37,17 @@ def configure(broker, tmp_path):
     return write
 
 
+def fenced(file, has_lease=lambda: True):
+    return Producer(file, Fence("id", has_lease))
+
+
 async def attempts_until(producer, said, value=b"1"):
     """Send a message until its error contains a text, or with an empty text until it arrives."""
     for attempts in range(1, 10):
-        (error,) = await producer.send("t", [(b"a", value)])
+        try:
+            (error,) = await producer.send("t", [(b"a", value)])
+        except TriggerError as raised:
+            error = str(raised)
         if said in error if said else not error:
             return attempts
     raise AssertionError(error)
@@ -55,14 +62,14 @@ def test_small_changes_outlive_a_batch_that_is_too_large_for_the_topic(broker, c
         topic = "arn:aws:kafka:us-east-1:000000000000:topic/orders?format=debezium&snapshot=true"
         client.enable_kinesis_streaming_destination(TableName="orders", StreamArn=topic)
         db.triggers.wait()
-        copied = [json.loads(key)["pk"] for key, _ in broker.written]
+        copied = [json.loads(key)["pk"] for key, _ in broker.committed]
         assert sorted(copied) == sorted(map(str, range(40)))
-        broker.written.clear()
+        broker.committed.clear()
         for key in ("large", "7"):
             client.delete_item(TableName="orders", Key={"pk": {"S": key}})
         db.triggers.wait()
     found = {}
-    for key, value in broker.written:
+    for key, value in broker.committed:
         found.setdefault(json.loads(key)["pk"], []).append(value and json.loads(value)["op"])
     assert found == {"large": [None], "7": ["d", None]}
 
@@ -73,24 +80,24 @@ async def test_a_message_is_not_given_up_for_the_size_of_other_partitions_messag
 ):
     broker.batch_bytes_max = 10_000
     sizes = [6000, 6000, 12_000, 6000, 6000]
-    with closing(Producer(configure("linger.ms=20"))) as producer:
+    with closing(fenced(configure("linger.ms=20"))) as producer:
         errors = await asyncio.gather(
             *(producer.send("t", [(b"%d" % n, bytes(size))]) for n, size in enumerate(sizes))
         )
     assert errors == [[""], [""], [TOO_LARGE], [""], [""]]
-    assert sorted(key for key, _ in broker.written) == [b"0", b"1", b"3", b"4"]
+    assert sorted(key for key, _ in broker.committed) == [b"0", b"1", b"3", b"4"]
 
 
 @on_loop
 async def test_the_topics_own_limit_decides_what_is_too_large(broker, configure):
     broker.batch_bytes_max = 3 << 20
-    with closing(Producer(configure())) as producer:
+    with closing(fenced(configure())) as producer:
         assert await producer.send("t", [(b"a", bytes(2 << 20))]) == [""]
 
 
 @on_loop
 async def test_a_late_copy_is_not_written_after_a_newer_change(broker, configure):
-    with closing(Producer(configure("message.timeout.ms=2000"))) as producer:
+    with closing(fenced(configure("message.timeout.ms=2000"))) as producer:
         await attempts_until(producer, "", b"0")
         broker.holds_next = True
         assert await attempts_until(producer, "", b"1") > 1
@@ -112,7 +119,7 @@ async def test_a_new_producer_follows_a_fatal_error(broker, configure):
 @on_loop
 async def test_a_topic_that_is_being_created_is_waited_for(broker, configure, monkeypatch):
     monkeypatch.setattr(kafka, "TOPIC_CHECK_PAUSE_S", 0.01, raising=False)
-    with closing(Producer(configure())) as producer:
+    with closing(fenced(configure())) as producer:
         broker.unknown_for = 3
         await producer.check_topic("new")
         broker.unknown_for = 1000
@@ -122,29 +129,31 @@ async def test_a_topic_that_is_being_created_is_waited_for(broker, configure, mo
 
 @on_loop
 async def test_a_wrong_password_is_reported_and_the_corrected_file_is_read(
-    broker, configure, caplog
+    broker, configure, caplog, monkeypatch
 ):
+    monkeypatch.setattr(kafka, "COORDINATOR_S", 3.0)
     broker.password = b"right # one"
     file = configure(f"{SASL}sasl.password=wrong\nmessage.timeout.ms=2000")
-    with closing(Producer(file)) as producer:
+    with closing(fenced(file)) as producer:
         with pytest.raises(TriggerError, match="Invalid username or password") as raised:
             await producer.check_topic("t")
         assert raised.type is TriggerError, "it is no outage"
-        configure(f'{SASL}sasl.password = "right # one"  # since May')
         await attempts_until(producer, "Invalid username or password")
+        configure(f'{SASL}sasl.password = "right # one"  # since May')
         await attempts_until(producer, "")
     assert "a connection to Kafka has failed" in caplog.text
 
 
 @on_loop
 async def test_an_untrusted_certificate_is_named_and_a_renewed_one_is_read(
-    broker, configure, tmp_path
+    broker, configure, tmp_path, monkeypatch
 ):
+    monkeypatch.setattr(kafka, "COORDINATOR_S", 3.0)
     broker.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     broker.tls.load_cert_chain(*self_signed(tmp_path / "broker.pem"))
     trusted, _ = self_signed(tmp_path / "trusted.pem")
     lines = f"security.protocol=SSL\nssl.ca.location={trusted}\nmessage.timeout.ms=3000"
-    with closing(Producer(configure(lines))) as producer:
+    with closing(fenced(configure(lines))) as producer:
         await attempts_until(producer, "certificate verify failed")
         trusted.write_bytes((tmp_path / "broker.pem").read_bytes())
         await attempts_until(producer, "")
@@ -175,5 +184,5 @@ async def test_properties_are_read_as_meant(broker, tmp_path, encoding):
     (file := tmp_path / "kafka.properties").write_text(
         f'{lines}sasl.password="pass #word', encoding
     )
-    with closing(Producer(file)) as producer:
+    with closing(fenced(file)) as producer:
         assert await producer.send("t", [(b"a", b"1")]) == [""]

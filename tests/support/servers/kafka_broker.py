@@ -1,14 +1,17 @@
 """A stand-in for one Kafka broker, which the real librdkafka talks to.
 
-librdkafka's own mock cluster has no limit on sizes, no SASL and no delay in creating a topic. The rules here are
-Kafka's: the limit applies to a batch, a producer's older epoch is fenced, its sequence has no gaps, and with KRaft
-a topic that is being created is unknown. Every topic has one partition.
+librdkafka's own mock cluster has no limit on sizes, no SASL, no delay in creating a topic, and fences nobody. The
+rules here are Kafka's: the limit applies to a batch, a producer's sequence has no gaps, and with KRaft a topic that
+is being created is unknown. Initialising a transactional id raises its epoch and aborts its open transaction. The
+coordinator refuses an older epoch at once, but the partition only after it has got a message or a marker of a newer
+one. Every topic has one partition.
 """
 
 import socket
 import struct
 import threading
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from io import BytesIO
 from itertools import count
 from socketserver import StreamRequestHandler, ThreadingTCPServer
@@ -21,6 +24,7 @@ PRODUCE, METADATA, SASL_HANDSHAKE, API_VERSIONS, INIT_PRODUCER_ID, SASL_AUTHENTI
     22,
     36,
 )
+FIND_COORDINATOR, ADD_PARTITIONS, END_TRANSACTION = 10, 24, 26
 FETCH = 1  # librdkafka writes batches of the current format only to a broker that offers this too
 VERSIONS = {
     PRODUCE: 3,
@@ -29,9 +33,13 @@ VERSIONS = {
     SASL_HANDSHAKE: 1,
     API_VERSIONS: 3,
     INIT_PRODUCER_ID: 0,
+    FIND_COORDINATOR: 1,
+    ADD_PARTITIONS: 0,
+    END_TRANSACTION: 0,
     SASL_AUTHENTICATE: 0,
 }
 UNKNOWN_TOPIC, TOO_LARGE, OUT_OF_ORDER, OLD_EPOCH, WRONG_PASSWORD = 3, 10, 45, 47, 58
+NO_COORDINATOR, ID_FORBIDDEN = 15, 53
 
 
 def _string(text):
@@ -61,11 +69,27 @@ class _Reader(BytesIO):
         return key, None if (size := record.varint()) < 0 else record.read(size)
 
 
+@dataclass
+class _Transactions:
+    """What the coordinator knows of a transactional id. `open` has the messages of its open transaction."""
+
+    producer: int
+    epoch: int = -1
+    timeout_ms: int = 0
+    open: list | None = None
+
+
 class Broker(ThreadingTCPServer):
     """The server, on a free port of loopback.
 
     Attributes:
-        written: The keys and values in the log, of all topics.
+        written: The keys and values in the log, of all topics, as a consumer of uncommitted messages gets them.
+        committed: Those of committed transactions.
+        fenced: How many batches and requests were refused for their epoch.
+        transactions: By transactional id.
+        versions: The newest version of each request that it takes.
+        coordinator_error: The error code for every request to find a coordinator or to initialise an id.
+        on_request: Called with each request's kind and its client's id. It may block, or return True to lose it.
         batch_bytes_max: The topic's `max.message.bytes`.
         unknown_for: So many requests for a topic's metadata find none.
         password: Of SASL PLAIN.
@@ -82,6 +106,9 @@ class Broker(ThreadingTCPServer):
         self.written, self.held, self.links = [], [], []
         self.batch_bytes_max, self.unknown_for, self.password = 1_048_588, 0, b""
         self.holds_next, self.fails_next, self.tls = False, 0, None
+        self.committed, self.transactions, self.versions = [], {}, dict(VERSIONS)
+        self.coordinator_error, self.on_request = 0, lambda _api, _client: False
+        self.fenced = 0
         self._producers, self._ids, self._lock = {}, count(1), threading.Lock()
 
     def finish_request(self, request, client_address):
@@ -100,21 +127,65 @@ class Broker(ThreadingTCPServer):
         with self._lock:
             newest, expected = self._producers.get(producer, (epoch, first))
             if epoch < newest:
+                self.fenced += 1
                 return OLD_EPOCH
             if epoch == newest and first < expected:
                 return 0  # a retry of what is written
             if first != (expected if epoch == newest else 0):
                 return OUT_OF_ORDER
             self._producers[producer] = epoch, first + length
-            self.written += [records.record() for _ in range(length)]
+            self.written += (messages := [records.record() for _ in range(length)])
+            for each in self.transactions.values():
+                if (each.producer, each.epoch) == (producer, epoch) and each.open is not None:
+                    each.open += messages
         return 0
+
+    def _initialise(self, request):
+        name, (timeout_ms,) = request.sized().decode(), request.fields("i")
+        if not name:
+            return 0, next(self._ids), 0
+        if self.coordinator_error:
+            return self.coordinator_error, -1, -1
+        known = self.transactions.setdefault(name, _Transactions(next(self._ids)))
+        known.epoch, known.timeout_ms = known.epoch + 1, timeout_ms
+        if known.open is not None:
+            known.open, self._producers[known.producer] = None, (known.epoch, 0)
+        return 0, known.producer, known.epoch
+
+    def _coordinate(self, api, request):
+        known, (_, epoch) = self.transactions[request.sized().decode()], request.fields("qh")
+        error = OLD_EPOCH if epoch != known.epoch else 0
+        self.fenced += bool(error)
+        if api == ADD_PARTITIONS:
+            if not error and known.open is None:
+                known.open = []
+            request.fields("i")
+            return (
+                struct.pack(">ii", 0, 1)
+                + _string(request.sized())
+                + struct.pack(">iih", 1, 0, error)
+            )
+        if not error and known.open is not None:
+            self.committed += known.open if request.fields("?")[0] else []
+            known.open = None
+        return struct.pack(">ih", 0, error)
 
     def answer(self, api, request):
         if api == API_VERSIONS:
-            offers = b"".join(struct.pack(">hhhx", key, 0, most) for key, most in VERSIONS.items())
-            return struct.pack(">hb", 0, len(VERSIONS) + 1) + offers + bytes(5)
+            offers = b"".join(
+                struct.pack(">hhhx", key, 0, most) for key, most in self.versions.items()
+            )
+            return struct.pack(">hb", 0, len(self.versions) + 1) + offers + bytes(5)
         if api == INIT_PRODUCER_ID:
-            return struct.pack(">ihqh", 0, 0, next(self._ids), 0)
+            with self._lock:
+                return struct.pack(">ihqh", 0, *self._initialise(request))
+        if api in (ADD_PARTITIONS, END_TRANSACTION):
+            with self._lock:
+                return self._coordinate(api, request)
+        if api == FIND_COORDINATOR:
+            host, port = self.server_address
+            found = struct.pack(">ihhi", 0, self.coordinator_error, -1, 1)
+            return found + _string(host.encode()) + struct.pack(">i", port)
         if api == SASL_HANDSHAKE:
             return struct.pack(">hi", 0, 1) + _string(b"PLAIN")
         if api == SASL_AUTHENTICATE:
@@ -159,7 +230,8 @@ class _Handler(StreamRequestHandler):
             while len(size := self.rfile.read(4)) == 4:
                 request = _Reader(self.rfile.read(int.from_bytes(size)))
                 api, _, number = request.fields("hhi")
-                request.sized()  # the client's id
+                if self.server.on_request(api, request.sized().decode()):
+                    return
                 if (answer := self.server.answer(api, request)) is None:
                     self.rfile.read()  # a broker answers a connection's requests in order
                     return
