@@ -25,6 +25,7 @@ _OF_AN_ITEM: Final = frozenset(
 
 class _Answer(msgspec.Struct, rename="pascal"):
     unprocessed_items: dict[str, list[msgspec.Raw]] | None = None
+    quorate_outcome_unknown: bool = False
 
 
 def is_of_an_item(refusal: Refused) -> bool:
@@ -149,6 +150,8 @@ class Writer:
                     self._write([request])
                 return
             left = [each for part in (answer.unprocessed_items or {}).values() for each in part]
+            if answer.quorate_outcome_unknown:
+                self._on_doubt(left)
             self._note_written(len(batch) - len(left))
             if len(left) < len(batch):
                 pauses = self._target.pauses()

@@ -1,7 +1,9 @@
 """BatchWriteItem: up to 25 puts and deletes in one or more tables, each by itself; one message for each partition.
 
-Not atomic and in no order. What comes back as unprocessed was not done as far as anybody knows: a write whose
-outcome got lost with a leader is among them, and sending it again is right in either case.
+Not atomic and in no order. An unprocessed write may have been done, or may be done later, since those whose
+outcome is unknown are among them. Sending it again is right in either case. The answer then has the member
+`QuorateOutcomeUnknown`, which SDKs ignore. DAX and `quorate copy --follow` must tell such writes from throttled
+ones.
 
 A batch of more than `WAVE_BYTES_MAX` is sent in waves. Links and logs keep their order, so another client's request
 waits behind one wave instead of the whole batch.
@@ -58,7 +60,7 @@ class _Change:
         body: `item` as JSON.
         size: The item's size in bytes, 0 for a delete.
         is_put: Whether it is a put.
-        is_unprocessed: Whether it could not be done for now.
+        is_unprocessed: Whether it was refused for now, or its outcome is unknown.
         collection: JSON of its partition key once it is done, if metrics are asked for.
         key: Its keyspace key.
         action: What its partition is asked to do.
@@ -378,6 +380,11 @@ class _Batch:
             {wanted.reference: wanted.index_units for wanted in tables},
         )
         members = [b'"UnprocessedItems":' + encode_as_sent(unprocessed)]
+        is_unknown = self._error is not None and self._error.http_status == 500
+        if (
+            is_unknown and self._call.context.transport != "gRPC"
+        ):  # whose messages have fixed fields
+            members.append(b'"QuorateOutcomeUnknown":true')
         if capacity:
             members.append(capacity)
         collections = b",".join(

@@ -1,10 +1,12 @@
 """Answers and names that a follower meets rarely."""
 
+import json
+
 import pytest
 
 from cli.client import follower_state
 from cli.client.endpoints import Timing
-from cli.client.writing import delete_request
+from cli.client.writing import Writer, delete_request
 from cli.copying.following import unanswered
 from datamodel.errors import ResourceNotFoundError
 from tests.support.awkward_source.exports import write_export
@@ -62,6 +64,24 @@ def test_a_put_without_an_answer_that_lands_after_the_deletion_is_undone(then):
         else:
             move.drain()
         assert copy.items() == []
+
+
+@pytest.mark.parametrize("is_unknown", [False, True])
+def test_an_unprocessed_write_is_in_doubt_only_if_the_target_says_so(is_unknown):
+    def leave_the_first_unprocessed(call, deliver):
+        if call.operation != "BatchWriteItem" or answers:
+            return deliver()
+        left = call.request["RequestItems"]
+        answers.append({"UnprocessedItems": left, "QuorateOutcomeUnknown": is_unknown})
+        return 200, json.dumps(answers[0]).encode()
+
+    answers, doubted = [], []
+    with Move() as move:
+        move.target.create_table(NAME)
+        target = move.target.endpoint(around=leave_the_first_unprocessed)
+        writer = Writer(target, NAME, ["pk"], None, None, on_doubt=doubted.extend)
+        writer.write([delete_request(json.dumps(KEY).encode())])
+    assert (len(answers), len(doubted), writer.written) == (1, is_unknown, 1)
 
 
 def test_unanswered_keys_are_bounded_in_number_and_in_age(monkeypatch):
