@@ -32,6 +32,7 @@ def test_a_vector_index_makes_the_entries_that_are_stored():
 async def test_a_dax_cluster_is_described_and_its_attribute_list_keeps_its_number():
     _, names, node = rows = list(map(parse_row, STORED["dax"]))
     assert node.written == (b"k",)
+    assert (node.in_doubt, node.doubts_all, node.has_stopped) == ((), False, False)
     async with started("--dax-ports=8111") as db:  # it opens no port
         await db.router(HERE).catalog.write(list(map(insert, rows)))
         (cluster,) = (await db.call("DAX.DescribeClusters"))["Clusters"]

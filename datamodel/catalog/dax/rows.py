@@ -90,6 +90,10 @@ class DaxNodeRow:
         address: The IP address at which clients reach it; empty if it does not know.
         ports: The first of its ports, and their number.
         written: The cache keys of the items written since the previous version; None if it may have been any.
+        in_doubt: The cache keys of the items that a write without an answer may still change.
+        doubts_all: Whether that may be so for any item.
+        has_stopped: Whether the router is about to delete the row, and no write through it can take effect any
+        more.
     """
 
     id: str
@@ -98,6 +102,9 @@ class DaxNodeRow:
     ports: tuple[int, int]
     written: tuple[bytes, ...] | None = ()
     version: int = 0
+    in_doubt: tuple[bytes, ...] = ()
+    doubts_all: bool = False
+    has_stopped: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,23 +8,29 @@ in one of these states:
     in step      It holds the lease: lately, a renewal wrote its row and caught up with the catalog. It answers from
                  its cache.
     out of step  Its lease has expired, or it has none yet. It sends all reads to the tables, until the next renewal
-                 succeeds.
+                 succeeds. It takes writes only for `UNHEARD_WRITES_S` after its last renewal.
 
 A router that may have missed a write empties its whole cache. That happens when:
 
 - another router's row skips a version;
 - that row says that any item may have been written, because its router has lost track;
 - that row is removed, because its router has stopped or fallen silent, perhaps with writes unpublished;
-- its own copy of the catalog is loaded anew.
+- its own copy of the catalog is loaded anew, or it is in step again.
 
-So a cached item outlives a write through another router by about `PUBLISH_S`, and by about two leases if that
-router dies first.
+Each version of a row also has all its router's `doubts`, and every router respects those of all. A router doubts
+all items while another is silent, and for `DOUBT_S` after a row is removed whose router has not said that it
+stopped.
+
+So a cached item outlives a write through another router by about `PUBLISH_S`, and by about a lease if that router
+dies or is cut off.
 
 Invariants:
 
 1. Every key given to `publish` gets into a version of the row, or that version says that any item was written.
 2. At most `UNPUBLISHED_MAX` keys wait for that.
 3. A router is in step only after a renewal since it was last absent.
+4. A router takes writes only while the others hear of them, or doubt all items.
+5. An entry that was stored during a doubt is dropped at the doubt's end.
 """
 
 import asyncio
@@ -32,11 +38,13 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
+from math import inf
 from typing import Final
 
 from datamodel.catalog.dax.rows import CONFIGURATION, DaxConfiguration, DaxNodeRow
 from datamodel.errors import DynamoDBError
 from router.transports.dax.cache import Cache
+from router.transports.dax.doubts import DOUBTED_TTL_S, Doubts
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
@@ -46,7 +54,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.catalog_view import CatalogView, RowChange
-from runtime.cluster.membership import MembershipLease
+from runtime.cluster.membership import LEASE_S, MembershipLease
 
 PUBLISH_S: Final = 0.2
 """The pause between two versions of a router's row while items are written.
@@ -69,6 +77,12 @@ UNPUBLISHED_MAX: Final = 20_000
 
 A router that is further behind drops the list, and has the others empty their caches instead.
 """
+UNHEARD_WRITES_S: Final = 60.0
+"""How long after its last renewal a router takes writes. Later ones are refused until it reaches the catalog.
+
+It cannot tell whether the catalog is away for all, or whether another router serves its cache, perhaps a new one.
+That router doubts all items for `DOUBT_S`, which must be well above this.
+"""
 IDLE_WAIT_S: Final = 3600.0
 """The timeout of one wait for a DAX cluster to be created.
 
@@ -90,7 +104,7 @@ class Peers:
         row: This router's own row, as it was last written.
         has_tried: Set after the first renewal since there is a DAX cluster, whether it succeeded or not. Requests
             wait for this.
-        has_met_others: Whether any other router has served DAX since this one started.
+        has_acknowledged_all: Whether all writes through DAX so far were this process's, and got an answer.
     """
 
     def __init__(
@@ -98,19 +112,59 @@ class Peers:
     ) -> None:
         self.row = row
         self.has_tried = asyncio.Event()
-        self.has_met_others = bool(catalog.view.rows(DaxNodeRow))
-        self._catalog, self._cache = catalog, cache
+        self.has_acknowledged_all = not _is_needed(catalog.view)
+        self._catalog, self._cache, self._now = catalog, cache, now
+        self._renewed_at = -inf
+        self._own_doubts = Doubts()
+        # The doubts of all routers.
+        self._in_doubt: set[bytes] = set()
+        self._doubts_all = False
+        # When each other router's row last changed, and when the first of them will count as silent.
+        self._heard_at: dict[str, float] = {}
+        self._silence_at = inf
         # The keys to publish, as an ordered set. None means that any item may have been written.
         self._written: dict[bytes, None] | None = {}
         self._wakeup = asyncio.Event()
         self._lease = MembershipLease[DaxNodeRow](catalog, now, RENEW_S)
         catalog.subscribe(self._handle_changes)
-        catalog.subscribe_to_loads(cache.clear)  # a router may have come and gone unseen
+        catalog.subscribe_to_loads(self._handle_load)
+        self._review()
 
     @property
     def is_in_step(self) -> bool:
         """Whether the cache may be used."""
         return self._lease.is_held
+
+    @property
+    def takes_writes(self) -> bool:
+        """Whether a write may begin."""
+        return self._now() < self._renewed_at + UNHEARD_WRITES_S
+
+    def item_ttl_s(self, key: bytes) -> float:
+        """Return the greatest age at which an item's entry can be trusted."""
+        if key in self._in_doubt:
+            return 0
+        return DOUBTED_TTL_S if self._doubts_all or self._now() > self._silence_at else inf
+
+    def doubt(self, keys: Iterable[bytes]) -> None:
+        """Have no router serve these items from its cache while a write without an answer may take effect."""
+        self.has_acknowledged_all = False
+        self._own_doubts.add(keys, self._now())
+        self._review()
+        self._wakeup.set()
+
+    def _review(self) -> None:
+        """Gather the doubts of all routers, and drop what was cached under those that have ended."""
+        own, others, now = self._own_doubts, self.others(), self._now()
+        own.expire(now)
+        in_doubt = set(own.keys).union(*(row.in_doubt for row in others))
+        doubts_all = own.has_all or any(row.doubts_all for row in others)
+        self._cache.invalidate(self._in_doubt - in_doubt)
+        if self._doubts_all and not doubts_all:
+            self._cache.clear()
+        self._in_doubt, self._doubts_all = in_doubt, doubts_all
+        self._heard_at = {row.id: self._heard_at.get(row.id, now) for row in others}
+        self._silence_at = min(self._heard_at.values(), default=inf) + LEASE_S
 
     def others(self) -> list[DaxNodeRow]:
         """Return the rows of the other routers."""
@@ -126,11 +180,22 @@ class Peers:
                 self._written = None
         self._wakeup.set()
 
+    def _handle_load(self) -> None:
+        self._cache.clear()  # a router may have come and gone unseen
+        self.has_acknowledged_all &= not _is_needed(self._catalog.view)
+        if self._heard_at.keys() - {row.id for row in self.others()}:
+            self._own_doubts.add_all(self._now())
+        self._review()
+
     def _handle_changes(self, changes: list[RowChange]) -> None:
+        has_heard = False
         for change in changes:
             row = change.new or change.old
             if isinstance(row, DaxNodeRow) and row.id != self.row.id:
-                self.has_met_others = True
+                has_heard, self._heard_at[row.id] = True, self._now()
+                self.has_acknowledged_all = False
+                if change.new is None and not row.has_stopped:
+                    self._own_doubts.add_all(self._now())
                 if (
                     row.written is None
                     or row.version != (change.old.version if change.old else 0) + 1
@@ -138,6 +203,8 @@ class Peers:
                     self._cache.clear()
                 else:
                     self._cache.invalidate(row.written)
+        if has_heard:
+            self._review()
 
     async def run(self) -> None:
         """Renew this router's row whenever there is a DAX cluster, until cancelled."""
@@ -156,6 +223,7 @@ class Peers:
                         await self._wakeup.wait()
             if not _is_needed(self._catalog.view):
                 self.has_tried.clear()
+                self._own_doubts = Doubts()  # they were about the caches of deleted clusters
                 await self.leave()
 
     async def renew(self) -> None:
@@ -168,19 +236,37 @@ class Peers:
     async def _write(self) -> tuple[DaxNodeRow, list[DaxNodeRow]]:
         """Write this router's row with the next keys, and apply those of the others. Return it, and their rows."""
         assert len(self._written or ()) <= UNPUBLISHED_MAX, "the keys that wait are bounded"
-        catalog = self._catalog
+        catalog, began = self._catalog, self._now()
         # The row is read first, because another router may have removed it, or an unanswered write changed it.
         stored = await catalog.fetch(DaxNodeRow, self.row.id, RENEW_S)
         written = None if self._written is None else tuple(islice(self._written, KEYS_PER_VERSION))
         self._written = dict.fromkeys(islice(self._written or (), KEYS_PER_VERSION, None))
-        self.row = replace(self.row, written=written, version=(stored or self.row).version + 1)
+        self._review()
+        self.row = replace(
+            self.row,
+            written=written,
+            in_doubt=tuple(self._own_doubts.keys),
+            doubts_all=self._own_doubts.has_all,
+            version=(stored or self.row).version + 1,
+        )
         await catalog.write([update(self.row) if stored else insert(self.row)], RENEW_S)
         await catalog.catch_up(RENEW_S)
+        if self._renewed_at > -inf and not self.is_in_step:
+            self._cache.clear()  # a router that is still cut off may have written meanwhile
+        self._renewed_at = began
         return self.row, self.others()
 
     async def leave(self) -> None:
-        """Remove this router's row, so that clients and other routers need not wait for its lease to end."""
+        """Remove this router's row, so that clients and other routers need not wait for its lease to end.
+
+        A router with doubts leaves its row behind. Whoever removes it, perhaps its own successor, takes them over.
+        """
         self._lease.give_up()
-        if (row := self._catalog.view.rows(DaxNodeRow).get(self.row.id)) is not None:
+        self._renewed_at = -inf
+        self._review()
+        row = self._catalog.view.rows(DaxNodeRow).get(self.row.id)
+        if row is not None and not (self._own_doubts.keys or self._own_doubts.has_all):
+            row = replace(row, has_stopped=True, version=row.version + 1)
             with suppress(*_FAILURES):
+                await self._catalog.write([update(row)], RENEW_S)
                 await self._catalog.write([remove(row)], RENEW_S)

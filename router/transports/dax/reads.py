@@ -53,10 +53,11 @@ class _ItemReads:
 
     def members(self) -> Members:
         """Return the members of a request for what the cache lacks."""
-        # An eventually consistent read sees the writes through this router. But it could return, and so cache, an
-        # item that a write through another router has replaced. So with several routers, a miss reads strongly.
+        # An eventually consistent read sees only the writes that this process has acknowledged. It could return,
+        # and so cache, an item that another write through DAX has replaced. If there may be one, a miss reads
+        # strongly.
         members: Members = {
-            "ConsistentRead": self._is_strong or self._call.node.peers.has_met_others
+            "ConsistentRead": self._is_strong or not self._call.node.peers.has_acknowledged_all
         }
         if self._fetched is not None:
             ExpressionWriter(members).add_projection(self._fetched)
@@ -67,7 +68,8 @@ class _ItemReads:
         if self._is_strong:
             return None
         call = self._call
-        entry = _cached(call, cache_key, call.configuration.ttl_s(call.cluster, ITEM_TTL) or inf)
+        ttl_s = call.configuration.ttl_s(call.cluster, ITEM_TTL) or inf
+        entry = _cached(call, cache_key, min(ttl_s, call.node.peers.item_ttl_s(cache_key)))
         if (
             entry
             and entry.names is not None

@@ -20,7 +20,12 @@ from datamodel.dax.methods import (
     read_options,
     rows_of,
 )
-from datamodel.errors import DynamoDBError
+from datamodel.errors import (
+    DynamoDBError,
+    InternalServerError,
+    OverloadError,
+    ServiceUnavailableError,
+)
 from datamodel.items.items import encode_item
 from router.access.authorisation import is_checked
 from router.transports.dax.cache import Entry, Flight
@@ -28,30 +33,38 @@ from router.transports.dax.call import DaxCall, Members, Refused, Table
 from router.transports.dax.key_schemas import stale_schema
 from runtime.cluster.catalog import CatalogUnavailable
 
-_NOTHING_WRITTEN: Final = (
-    "ConditionalCheckFailedException",
-    "TransactionCanceledException",
-    "AccessDeniedException",
-)
+_CUT_OFF: Final = "This DAX node cannot reach the catalog, so it takes no writes"
 
 
 @asynccontextmanager
 async def _written(
     call: DaxCall, keys: Collection[bytes], request: Members
 ) -> AsyncIterator[tuple[Members, Flight]]:
-    """Execute a write, and have all routers forget its items. The block may cache them again."""
+    """Execute a write, and have all routers forget its items. The block may cache them again.
+
+    A refused write drops its items too: a failed condition is the sign that its client has read an old one.
+    """
     node = call.node
+    if not node.peers.takes_writes:
+        raise ServiceUnavailableError(_CUT_OFF)
     with node.cache.flight(keys) as flight:
+        is_in_doubt = True  # also if the request is cancelled
         try:
             answer = await call.execute(request)
+            is_in_doubt = False
         except Refused as refusal:
-            # After any other error the write may have happened, so its items are dropped all the same.
-            if refusal.code in _NOTHING_WRITTEN:
+            is_in_doubt = refusal.status == InternalServerError.http_status
+            if refusal.code == "AccessDeniedException":
                 keys = ()
+            raise
+        except OverloadError:
+            is_in_doubt = False
             raise
         finally:
             node.cache.invalidate(keys, flight)
             node.peers.publish(keys)
+            if is_in_doubt:
+                node.peers.doubt(keys)
         yield answer, flight
 
 
@@ -160,6 +173,8 @@ async def batch_write_item(
             for (action,) in map(dict.values, unprocessed):
                 del items[cache_key := _key_of(call, tables[name], action)]
                 left.setdefault(name, []).extend(sent[cache_key])
+        if answer.get("QuorateOutcomeUnknown"):
+            call.node.peers.doubt(sent.keys() - items.keys())
         for cache_key, (table, item) in items.items():
             await _cache(call, flight, table, cache_key, item)
     capacities = list(map(answers.capacity, answer.get("ConsumedCapacity", ())))

@@ -3,14 +3,14 @@
 import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 import boto3
 import pytest
 
 from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
 from tests.conformance.tables import create_request
-from tests.support.dax import BareClient, JavaScriptClient, PythonClient, create_cluster
+from tests.support.dax import BareClient, DaxRefusal, JavaScriptClient, PythonClient, create_cluster
 from tests.support.ports import free_ports
 
 KEY = {"pk": {"S": "a"}}
@@ -83,3 +83,36 @@ def test_a_write_whose_router_dies_does_not_pass_for_acknowledged(tmp_path):
             cluster.kill("router-0")
             assert outcome.result().message == "remote socket is closed"
             assert outcome.result().code
+
+
+def test_a_write_that_fails_and_then_takes_effect_is_not_hidden_by_the_cache(tmp_path):
+    def put(value):
+        request = {"TableName": "items", "Item": KEY | {"v": {"S": value}}}
+        return client.send("PutItem", json.dumps(request)).code
+
+    def stored():
+        return tables.get_item(TableName="items", Key=KEY, ConsistentRead=True)["Item"]["v"]["S"]
+
+    def leader():
+        (table,) = (each for each in cluster.status()["tables"] if each["name"] == "items")
+        replicas = table["partitions"][0]["replicas"]
+        return next(r["node_id"] for r in replicas if r["role"] == "leader").partition(".")[0]
+
+    (port,) = free_ports(1)
+    with running_cluster(tmp_path, f"--dax-ports={port}") as cluster:
+        (tables := cluster.client()).create_table(**create_request("items", "S"))
+        url = create_cluster(boto3.client("dax", endpoint_url=cluster.http, **CREDENTIALS))
+        with closing(PythonClient(url)) as client, closing(BareClient(port)) as reader:
+            assert not put("old")
+            followers = sorted(
+                {each["name"] for each in cluster.processes("storagenode")} - {leader()}
+            )
+            for name in followers:
+                cluster.pause(name)
+            assert put("new") == "InternalServerErrorException"
+            with suppress(DaxRefusal):
+                reader.get("a")
+            cluster.resume(followers[0])  # alone, it cannot elect a leader that lacks the write
+            assert stored() == "new"
+            cluster.resume(followers[1])
+            assert reader.get("a") == ["new"]

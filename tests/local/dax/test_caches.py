@@ -114,10 +114,8 @@ def test_a_write_updates_the_item_cache_but_not_the_query_cache(table, dax):
     update = TABLE | {"Key": key(), "UpdateExpression": "SET v = w"}
     assert dax.scan(**TABLE)["Count"] == 0
     assert cached_after(put(dax, "put")) == "put"
-    assert (
-        cached_after(refusal(put, dax, "no", ConditionExpression="attribute_not_exists(v)"))
-        == "put"
-    )
+    refusal(put, dax, "no", ConditionExpression="attribute_not_exists(v)")
+    assert get(dax) == "beside", "a failed condition drops the item"
     assert cached_after(dax.update_item(**update)) == "other"
     assert (
         cached_after(
