@@ -1,5 +1,6 @@
 """Small regions of two releases that know one another, and what their tests do with tables."""
 
+import json
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from itertools import permutations
@@ -7,14 +8,13 @@ from itertools import permutations
 import grpc
 import msgspec
 
-from datamodel.catalog.global_tables.members import members_of
 from datamodel.catalog.stored_rows import parse_row
 from proto import replication_pb2, replication_pb2_grpc
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import wait_until
 from tests.cluster.regions import ONE_NODE, quorate
 from tests.upgrade.rolling import STEP_S, UpgradedCluster
 
-LAST_WITHOUT_REPAIRS = "128a0072"
+PREVIOUS_RELEASE = "f4a6a62e"
 A, B, C = "us-east-1", "eu-west-1", "ap-south-1"
 
 
@@ -23,7 +23,7 @@ def until(condition, what):
 
 
 class Region(UpgradedCluster):
-    """A region with one process of each kind. Its tables map the key `pk` to the number `n`."""
+    """A region, by default with one process of each kind. Its tables map the key `pk` to the number `n`."""
 
     def __init__(self, directory, name, source, *flags):
         flags = "--region", name, *ONE_NODE, "--routers", "1", "--no-restart", *flags
@@ -41,11 +41,6 @@ class Region(UpgradedCluster):
         for role in roles:
             for process in self.processes(role):
                 self.replace(process["name"])
-
-    def start_upgraded(self):
-        """Start the stopped region with today's code."""
-        self._source = ROOT
-        self.start()
 
     def start(self, timeout_s=STEP_S):
         self.__dict__.pop("db", None)  # the port may change
@@ -106,11 +101,18 @@ class Region(UpgradedCluster):
             msgspec.json.decode(self.call("DescribeTable", table_name=table).description)
         )
 
-    def member(self, table):
-        return members_of(self.row(table).replication).get(self.region)
+    def is_half_filled(self, table, count):
+        """Whether a new replica has some of its `count` items, and serves none."""
+        is_new = (self.shown(table) or [""])[0] == "CREATING"
+        return is_new and 0 < self.call("DescribeTable", table_name=table).item_count < count
 
-    def proof(self, table):
-        return self.call("Prove", table_name=table, global_id=self.row(table).replication.global_id)
+    def states(self, table):
+        """Return what `quorate regions` says of each replica of a table, by region."""
+        ran = quorate("regions", "--json", "--data-dir", str(self.data_dir))
+        verdicts = (
+            each for region in json.loads(ran.stdout or "[]") for each in region["verdicts"]
+        )
+        return {each["region"]: each["state"] for each in verdicts if each["table_name"] == table}
 
 
 @contextmanager
@@ -142,6 +144,17 @@ def await_replicas(table, *regions):
 def await_items(table, items, *regions):
     for region in regions:
         until(lambda r=region: r.items(table) == items, f"the items of {table} in {region.region}")
+
+
+def await_up_to_date(table, *regions):
+    expected = {each.region: "up to date" for each in regions}
+    for region in regions:
+        until(lambda r=region: r.states(table) == expected, f"{region.region} proves {table}")
+
+
+def live(model):
+    """Return the items that a history of writes leaves."""
+    return {key: number for key, number in model.items() if number is not None}
 
 
 def await_deletion(table, region):

@@ -1,7 +1,6 @@
-"""Global tables during the upgrade from a release without repairs, on real processes."""
+"""Global tables during the upgrade from the previous release, on real processes."""
 
 import random
-import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -9,10 +8,9 @@ from contextlib import contextmanager, suppress
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from datamodel.catalog.global_tables.members import State
 from tests.cluster.harness import ROOT
 from tests.upgrade.regions import (
-    LAST_WITHOUT_REPAIRS,
+    PREVIOUS_RELEASE,
     A,
     B,
     C,
@@ -20,8 +18,9 @@ from tests.upgrade.regions import (
     await_deletion,
     await_items,
     await_replicas,
-    introduce,
+    await_up_to_date,
     linked,
+    live,
     until,
 )
 from tests.upgrade.releases import check_out
@@ -37,7 +36,7 @@ MANY = {f"item {n}": n for n in range(3000)}
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     source = tmp_path_factory.mktemp("release") / "old"
-    check_out(LAST_WITHOUT_REPAIRS, source)
+    check_out(PREVIOUS_RELEASE, source)
     return source
 
 
@@ -80,165 +79,38 @@ def writing(writers):
             each.result()
 
 
-def live(model):
-    return {key: number for key, number in model.items() if number is not None}
-
-
-def test_three_regions_are_upgraded_under_writes_while_replicas_are_filled(tmp_path, old):
+def test_two_regions_are_upgraded_process_by_process_under_writes_and_deletes(tmp_path, old):
     slow = Region(tmp_path, B, old, "--region-copy-rate", "1024")
-    with linked(Region(tmp_path, A, old), slow, Region(tmp_path, C, old)) as (a, b, c):
-        # One new replica is upgraded before its source, and one after it.
-        homes = {"shared": (a, b, c), "early": (b, a), "late": (b, c)}
-        models = {"shared": dict(FEW), "early": dict(MANY), "late": dict(MANY)}
-        for table, regions in homes.items():
-            regions[0].create(table, models[table])
-            for count, other in enumerate(regions[1:], 2):
-                regions[0].update(table, "Create", other)
-                if table == "shared":
-                    await_replicas(table, *regions[:count])
-        writers = [
-            Writer(r, "shared", list(FEW)[n::3], models["shared"]) for n, r in enumerate((a, b, c))
-        ]
-        writers += [Writer(b, table, list(MANY), models[table]) for table in ("early", "late")]
+    with linked(Region(tmp_path, A, old, "--storage-nodes", "3"), slow) as (a, b):
+        shared, filled = dict(FEW), dict(MANY)
+        a.create("shared", shared)
+        a.update("shared", "Create", b)
+        await_replicas("shared", a, b)
+        b.create("filled", filled)
+        b.update("filled", "Create", a)
+        writers = [Writer(r, "shared", list(FEW)[n::2], shared) for n, r in enumerate((a, b))]
+        writers.append(Writer(b, "filled", list(MANY), filled))
 
-        def is_half_filled(region, table):
-            if (region.shown(table) or [""])[0] != "CREATING":
-                return False
-            return (
-                0
-                < region.call("DescribeTable", table_name=table).item_count
-                < len(live(models[table]))
+        # The new replica is upgraded before its source, which serves it slowly.
+        for region in (a, b):
+            until(
+                lambda: a.is_half_filled("filled", len(live(filled))), "a replica is being filled"
             )
-
-        for region in (a, b, c):
             for role in ORDER:
-                until(lambda: is_half_filled(c, "late"), "a replica is being filled")
-                if region is not c:
-                    until(lambda: is_half_filled(a, "early"), "another is being filled")
-                with writing(writers):
-                    region.upgrade(role)
-                await_items("shared", live(models["shared"]), a, b, c)
-            until(lambda r=region: r.member("shared").can_repair, "it takes part in repairs")
-            assert region is c or not region.proof("shared").is_current
+                for process in region.processes(role):
+                    with writing(writers):
+                        region.replace(process["name"])
+                    await_items("shared", live(shared), a, b)
+                await_up_to_date("shared", a, b)
 
         with writing(writers):
             (node,) = (each["name"] for each in b.processes("storagenode"))
             b.terminate(node)
             b.restart(node, "--region-copy-rate", "0")
-            for table, regions in homes.items():
-                await_replicas(table, *regions)
-        for table, regions in homes.items():
-
-            def is_proved(table=table, regions=regions):
-                proofs = [each.proof(table) for each in regions]
-                return all(
-                    p.is_current and p.complete_us and p.epoch == proofs[0].epoch for p in proofs
-                )
-
-            until(is_proved, f"current proofs of {table}")
-            await_items(table, live(models[table]), *regions)
-
-
-def test_half_done_jobs_end_after_all_regions_have_restarted_with_this_release(tmp_path, old):
-    with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
-        tables = "deleted", "dropped", "abandoned", "let-go", "kept"
-        for table in tables:
-            a.create(table, FEW)
-            a.update(table, "Create", b)
-        for table in tables:
-            await_replicas(table, a, b)
-        b.stop()
-        changes = {"unsent": 1, "item 0": None}
-        for table in tables:
-            a.write(table, changes)
-        for table in ("deleted", "abandoned"):
-            a.db.delete_table(TableName=table)
-        for table in ("dropped", "let-go"):
-            a.update(table, "Delete", b)
-        for table in ("abandoned", "let-go"):
-            a.regions("abandon-changes", table)
-        await_deletion("abandoned", a)
-        await_replicas("let-go", a)
-        assert a.shown("deleted")[0] == a.shown("dropped")[1][B] == "DELETING"
-
-        a.stop()
-        a.start_upgraded()
-        b.start_upgraded()
-        introduce(a, b)
-        changed = live(FEW | changes)
-        for table, region, items in (
-            ("deleted", b, changed),
-            ("dropped", a, changed),
-            ("abandoned", b, FEW),
-            ("let-go", a, changed),
-            ("let-go", b, FEW),
-        ):
-            await_replicas(table, region)
-            assert region.items(table) == items
-        for table, region in ("deleted", a), ("dropped", b), ("abandoned", a):
-            await_deletion(table, region)
-        until(lambda: a.proof("kept").is_current and b.proof("kept").is_current, "current proofs")
-        assert a.items("kept") == b.items("kept") == changed
-
-
-def test_a_restored_copy_brings_no_item_back(tmp_path, old):
-    with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
-        for table in ("kept", "dropped"):
-            a.create(table, FEW)
-            a.update(table, "Create", b)
-            await_replicas(table, a, b)
-        rest = dict(list(FEW.items())[10:])
-
-        def restart(region, copy, start):
-            """Stop a region, put a copy back or else make it, and start the region."""
-            region.stop()
-            if (tmp_path / copy).exists():
-                shutil.rmtree(region.data_dir)
-                shutil.copytree(tmp_path / copy, region.data_dir)
-            else:
-                shutil.copytree(region.data_dir, tmp_path / copy)
-            start()
-            introduce(a, b)
-
-        restart(b, "before", b.start)
-        a.update("dropped", "Delete", b)
-        await_replicas("dropped", a)
-        for table in ("kept", "dropped"):
-            a.write(table, dict.fromkeys(FEW.keys() - rest))
-        await_items("kept", rest, b)
-        a.upgrade(*ORDER)
-        until(lambda: a.member("kept").can_repair, "it takes part in repairs")
-
-        # A copy from after the upgrade gets what it lacks from the older region.
-        restart(a, "after", a.start_upgraded)
-        dropped, changes = rest, {"later": 1, "item 19": None}
-        a.write("kept", changes)
-        rest = live(rest | changes)
-        await_items("kept", rest, b)
-        restart(a, "after", a.start)
-        await_items("kept", rest, a, b)
-        await_replicas("kept", a, b)
-
-        # Under its own release an earlier copy sweeps, and gets what it lacks from the upgraded region.
-        restart(b, "before", b.start)
-        await_items("kept", rest, a, b)
-        # The deletions that the other region remembers can arrive before the sweep has ended.
-        swept = "has removed the items that others had deleted"
-        until(lambda: swept in b.log_path.read_text(), "the copy has swept")
-
-        restart(b, "before", b.start_upgraded)
-        until(lambda: a.shown("kept") == ("ACTIVE", {B: "CREATION_FAILED"}), "the copy is refused")
-        assert b.member("kept").state is State.STALE
-        with pytest.raises(ClientError):
-            b.items("kept")
-        a.update("kept", "Delete", b)
-        await_deletion("kept", b)
-        await_replicas("kept", a)
-        a.update("kept", "Create", b)
-        await_replicas("kept", a, b)
-        assert a.items("kept") == b.items("kept") == rest
-        assert a.items("dropped") == dropped
-        assert a.shown("dropped") == ("ACTIVE", {})
+            await_replicas("filled", a, b)
+        for table, model in (("shared", shared), ("filled", filled)):
+            await_up_to_date(table, a, b)
+            await_items(table, live(model), a, b)
 
 
 @pytest.fixture(scope="module")
@@ -261,8 +133,11 @@ def test_replicas_come_and_go_between_releases(mixed, table):
     model = dict(FEW)
 
     def write(region, key):
-        model[key] = len(model)
-        region.write(table, {key: model[key]})
+        """Put one item, and delete the oldest."""
+        deleted = next(iter(model))
+        del model[deleted]
+        model[key] = len(key)
+        region.write(table, {key: model[key], deleted: None})
 
     def add(source, target, *others):
         source.update(table, "Create", target)
@@ -281,6 +156,7 @@ def test_replicas_come_and_go_between_releases(mixed, table):
         )
         await_replicas(table, *regions)
     await_items(table, model, *regions)
+    await_up_to_date(table, *regions)
 
     write(second, "before the drop")
     first.update(table, "Delete", second)
@@ -325,3 +201,24 @@ def test_tables_of_version_2017_join_and_leave_between_releases(mixed, table):
     first.db.update_global_table(GlobalTableName=table, ReplicaUpdates=[{"Delete": group[1]}])
     until(lambda: (statuses(first), statuses(second)) == ([], None), "one has left")
     assert second.items(table) == FEW
+
+
+def test_a_table_beside_a_failed_replica_remembers_deletions_after_the_upgrade(tmp_path, old):
+    with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
+        a.create("namesake", FEW)
+        (admin,) = (each["name"] for each in a.processes("admin"))
+        a.pause(admin)  # the name must be free at the request, and taken when the admin acts on it
+        a.update("namesake", "Create", b)
+        b.create("namesake", FEW)
+        a.resume(admin)
+        until(lambda: a.shown("namesake") == ("ACTIVE", {B: "CREATION_FAILED"}), "a failed replica")
+        a.upgrade(*ORDER)
+
+        def remembers_a_deletion():
+            a.write("namesake", {"again": 1})
+            a.write("namesake", {"again": None})
+            global_id = a.row("namesake").replication.global_id
+            return a.call("Prove", table_name="namesake", global_id=global_id).deletions
+
+        until(remembers_a_deletion, "a deletion is remembered")
+        assert a.items("namesake") == b.items("namesake") == FEW
