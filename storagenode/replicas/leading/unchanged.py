@@ -21,3 +21,5 @@ def record_unchanged(effect: Effect, archived: Archived | None) -> None:
             place = len(effect.mutations)
             effect.changes.append(Change(place, None, None, [], True, archived.needs_undo))
             effect.mutations.append((key, None, 0))
+            if effect.index_writes is not None:
+                effect.index_writes[key] = {}
