@@ -33,10 +33,12 @@ class StreamedTable:
         catalog = self.database.router(HERE).catalog
         table_id = catalog.view.tables["items"].table_id
         wanted = 2 * len(catalog.view.partitions(table_id).rows)
+        jobs = set(catalog.view.jobs)
         api = self.database._instance.regions[HERE].admin.api
         await api.SplitPartitions(admin_pb2.SplitPartitionsRequest(target="items"), None)
         assert await catalog.wait_for(
-            lambda view: len(view.partitions(table_id).rows) == wanted and not view.jobs, 60
+            lambda view: len(view.partitions(table_id).rows) == wanted and view.jobs.keys() <= jobs,
+            60,
         )
 
     async def split_without_filler(self):

@@ -6,6 +6,11 @@ from dataclasses import dataclass
 from tests.support.clients.environment import NO_ANSWER, Ask, Environment, Json, error_code
 
 
+def is_open(shard: Json) -> bool:
+    """Return whether a shard, as DescribeStream lists it, still takes records."""
+    return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
+
+
 @dataclass(eq=False)
 class Shard:
     """How far a shard was read; `last` is the sequence number of the last record."""
