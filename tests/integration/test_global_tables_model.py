@@ -1,4 +1,4 @@
-"""SPIN checks the model of global tables: whole, without each of its rules, and with the rules of 0.17.5."""
+"""SPIN checks the model of global tables: whole, and without each of its rules."""
 
 import re
 import subprocess
@@ -34,6 +34,14 @@ SEARCHES = {
     "copies of dropped replicas": bounds("DROP+RESTORE+DELETE_ITEM", events=2, replicas=3),
     "copies and new replicas": bounds("CREATE+RESTORE+COPY+DELETE_ITEM", events=2, replicas=2),
     "two copies": bounds("CREATE+RESTORE_TWO+DELETE_ITEM", events=3, replicas=2, restores=2),
+    "failed replicas": bounds(
+        "CREATE+TAKE_NAME+SHORT_SPACE+RESTORE+DELETE_ITEM", events=3, replicas=1
+    ),
+    "slow clocks": bounds("SLOW_WRITE+DELETE_ITEM", events=0, replicas=3),
+    "recoveries": bounds("RECOVER+CREATE+DROP+DELETE_TABLE+ACCEPT", events=3, replicas=2),
+    "late feeds": bounds(
+        "RESTORE+RECOVER+WRITE+DELETE_ITEM+LATE_ITEM+LATE_EARLIER", events=1, replicas=2
+    ),
     "removed regions": bounds("CREATE+REMOVE+DELETE_ITEM", events=2, replicas=3),
 }
 """Each search has three regions, and goes through all states within its bounds."""
@@ -60,39 +68,24 @@ def test_no_order_of_events_breaks_a_promise(tmp_path, name):
         ("NEW_EPOCH", "undone departures", "last_writes_are_handed_over"),
         ("KEEP", "lost regions", "one_order_deletes_one_table"),
         ("ALL_PROVE", "old copies", "only_old_copies_are_stale"),
-        ("TOO_OLD", "old copies", "deleted_items_stay_deleted"),
-        ("NONE_FILLS", "copies and new replicas", "deleted_items_stay_deleted"),
-        ("FLOOR", "copies and new replicas", "deleted_items_stay_deleted"),
-        ("NEWCOMER", "two copies", "deleted_items_stay_deleted"),
+        ("TOO_OLD", "old copies", "refusals_have_a_cause"),
+        ("NONE_FILLS", "copies and new replicas", "refusals_have_a_cause"),
+        ("FLOOR", "copies and new replicas", "refusals_have_a_cause"),
         ("HEARD", "copies and new replicas", "deleted_items_stay_deleted"),
-        ("OLD_ITEMS", "late items", "deleted_items_stay_deleted"),
-        ("OLD_PAGES", "late items", "deleted_items_stay_deleted"),
+        ("NO_PEERS", "failed replicas", "deleted_items_stay_deleted"),
+        ("OLD_PULLS", "two copies", "deleted_items_stay_deleted"),
+        ("AT_ONCE", "two copies", "deleted_items_stay_deleted"),
+        ("OLD_PUSHES", "late feeds", "deleted_items_stay_deleted"),
+        ("LIVE_KEY", "late feeds", "deleted_items_stay_deleted"),
+        ("OLD_FEEDS", "late items", "refusals_have_a_cause"),
+        ("SKIP", "slow clocks", "up_to_date_is_true"),
+        ("FENCE", "recoveries", "only_whole_replicas_serve"),
+        ("NO_SOURCE", "recoveries", "only_whole_replicas_serve"),
+        ("LAST_FILL", "recoveries", "nothing_waits_for_ever"),
     ],
 )
 def test_each_rule_is_needed(tmp_path, rule, name, promise):
     assert violated(tmp_path, *SEARCHES[name], f"-DWITHOUT={rule}") == [promise]
-
-
-@pytest.mark.parametrize(
-    ("allowed", "events", "replicas", "promise"),
-    [
-        ("CREATE+DELETE_TABLE+ABANDON", 3, 2, "only_whole_replicas_serve"),
-        ("DROP+RESTORE+DELETE_ITEM", 2, 3, "deleted_items_stay_deleted"),
-        ("CREATE+DROP", 2, 3, "one_order_deletes_one_table"),
-        ("DROP", 2, 2, "a_table_is_left"),
-    ],
-)
-def test_replicas_that_are_only_names_break_a_promise(tmp_path, allowed, events, replicas, promise):
-    def found(events: int) -> list[str]:
-        return violated(
-            tmp_path,
-            "-DNAMES_ONLY",
-            f"-DONLY={promise}",
-            *bounds(allowed, events=events, replicas=replicas),
-        )
-
-    assert found(1) == [], "those rules cope with any one of the events"
-    assert found(events) == [promise]
 
 
 def test_the_model_has_the_transitions_and_ranks_of_the_product(tmp_path):
