@@ -5,12 +5,14 @@ from unittest import mock
 
 import pytest
 
+from admin.control.regions.requests import request_repair
 from runtime.archive.overlay import Overlay
 from storagenode.replicas.leading import unchanged, versions
 from storagenode.workers.archive import archiver
 from tests.simulation.archives.store import SimStore
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.operator.terminal import Terminal
+from tests.simulation.parts import finish
 from tests.simulation.regions import restores, rewinds
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import TABLE
@@ -69,6 +71,12 @@ def away_at_the_time(scene):
     then, to_ms = dict(scene.items), scene.moment()
     scene.write(scene.b, changed=3, stays=1)  # `stays` is again as a has it
     scene.delete(scene.b, "made_and_deleted")
+    # A repair comes before the pushes, and brings only each item's newest version.
+    scene.mend()
+    scene.network.lost_calls.add(("b", "Apply"))
+    admin = scene.a.admins[0]
+    finish(admin, request_repair(admin.product.catalog, TABLE, "test", to_ms))
+    scene.agree()
     scene.settle()
     scene.write(scene.b, spoiled_later=2, forgotten=2)
     scene.settle()
@@ -108,7 +116,7 @@ def without(part):
 
 @pytest.mark.parametrize("part", ["stamps", "doubts", "equal versions"])
 def test_that_needs(part):
-    with without(part), pytest.raises(AssertionError, match="exit code"):
+    with without(part), pytest.raises(AssertionError, match=r"^Result"):
         play(away_at_the_time)
 
 
@@ -127,7 +135,7 @@ def test_a_write_that_lost_here_is_not_undone_and_a_region_that_is_cut_off_refus
     play(script)
 
 
-def test_regions_in_step_rewind_all_writes_go_on_anywhere_and_undo_that():
+def test_regions_in_step_rewind_all_writes_go_on_and_undo_that():
     def script(scene):
         then, to_ms = dict(scene.items), scene.moment()
         scene.write(scene.a, stays=2)  # at once: only the writes of other regions need a watermark
@@ -136,7 +144,7 @@ def test_regions_in_step_rewind_all_writes_go_on_anywhere_and_undo_that():
         scene.delete(scene.a, "remembered")
         done = scene.rewind(scene.a, to_ms, code=0, changed=2, deleted=1, brought_back=1)
         scene.agree(items=then)
-        scene.rewind(scene.b, to_ms, "--until", done.shown["until"], code=0, back_already=4)
+        scene.rewind(scene.a, to_ms, "--until", done.shown["until"], code=0, back_already=4)
         undo = "--to", done.shown["undo_to"]
         scene.rewind(scene.a, 0, *undo, code=0, changed=2, deleted=1, brought_back=1)
         scene.agree()
