@@ -67,6 +67,11 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         """The peers from which the partition pulls."""
         return [each for each in self.peers if each.is_source]
 
+    @property
+    def has_others_with_items(self) -> bool:
+        """Whether another member may serve items. One that seems to be filling may be filled by now."""
+        return self.has_other_writers or bool(self.sources)
+
 
 class Pass(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """One repair of all keys of a partition from one source.
@@ -108,7 +113,7 @@ class Repairs(msgspec.Struct, array_like=True, gc=False, frozen=True):
         floor_us: Stands in for `complete_us` while that is 0. It is the time at which the partition began empty, or
             the lowest `fresh_us` of its sources. 0: the table's creation.
         is_filled: Whether any pass has ended.
-        awaits_items: Whether it began empty beside a source, and no pass has ended since. It then serves nobody.
+        awaits_items: Whether it began empty beside other members, and no pass has ended since. It then serves nobody.
     """
 
     pulled: list[Pulled] = []

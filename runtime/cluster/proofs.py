@@ -88,7 +88,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
     proof.is_stale = any(each.repairs.is_stale(rule) for each in reports)
     unfilled = [each for each in reports if each.repairs.awaits_items]
     proof.unfilled_partitions = len(unfilled)
-    proof.is_stranded = bool(rule.sources) and any(
+    proof.is_stranded = rule.has_others_with_items and any(
         all(each.waits_for.get(peer.region) == NOT_WHOLE for peer in rule.sources)
         for each in unfilled
     )

@@ -44,7 +44,7 @@ def alone(repairs: Repairs, rule: RepairRule, now_us: int) -> Repairs:
 
 def first_repairs(rule: RepairRule | None, now_us: int) -> Repairs:
     """Return the state of a global table's partition that begins empty."""
-    return Repairs(floor_us=now_us, awaits_items=rule is not None and bool(rule.sources))
+    return Repairs(floor_us=now_us, awaits_items=rule is not None and rule.has_others_with_items)
 
 
 def under_rule(repairs: Repairs, old: RepairRule | None, new: RepairRule | None) -> Repairs:
@@ -52,7 +52,10 @@ def under_rule(repairs: Repairs, old: RepairRule | None, new: RepairRule | None)
     if repairs.is_filled and (old is None or new is None or old.replica_id != new.replica_id):
         repairs = replace(repairs, is_filled=False)  # the table may join another global table
     if repairs.awaits_items and (
-        old is None or new is None or not new.sources or new.loss_accepted_ms > old.loss_accepted_ms
+        old is None
+        or new is None
+        or not new.has_others_with_items
+        or new.loss_accepted_ms > old.loss_accepted_ms
     ):
         repairs = replace(repairs, awaits_items=False)  # an operator has given its items up
     return repairs

@@ -317,7 +317,7 @@ async def accept_loss(
             )
         table = with_event(table, replication.region, Event.LOSS_ACCEPTED)
         if own_member(replication).state == State.FILLING:
-            return table, is_alone(table)
+            return with_loss_accepted(table, now_ms()), is_alone(table)
         return with_event(table, replication.region, Event.DETACHED), True
 
     is_regional = await _change_members(catalog, table_name, now_ms, accept)

@@ -527,3 +527,12 @@ async def test_a_range_that_all_have_lost_serves_when_the_loss_is_accepted():
     a.configure(accepted)
     await regions.proven()
     assert [each.proof().unfilled_partitions for each in regions] == [0, 0]
+
+
+@pytest.mark.parametrize(("state", "waits"), [(State.FILLING, True), (State.STALE, False)])
+@in_virtual_time
+async def test_an_empty_range_waits_for_a_member_that_may_be_filled_by_now(state, waits):
+    a, b = Regions(1, 1)
+    b.hear(a, Member(2, state, 1))
+    b.lose(1)
+    assert (b.proof().unfilled_partitions, b.proof().is_stranded) == (waits, waits)
