@@ -113,7 +113,7 @@ class Repairs(msgspec.Struct, array_like=True, gc=False, frozen=True):
         floor_us: Stands in for `complete_us` while that is 0. It is the time at which the partition began empty, or
             the lowest `fresh_us` of its sources. 0: the table's creation.
         is_filled: Whether any pass has ended.
-        awaits_items: Whether it began empty beside other members, and no pass has ended since. It then serves nobody.
+        awaits_items: Whether it began empty beside other members, and no pass has ended since. It serves nobody.
     """
 
     pulled: list[Pulled] = []
