@@ -5,6 +5,7 @@ import pytest
 from datamodel.catalog.regions import region_number
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, decode_key, encode_key
 from proto.wire.archive_messages import Watermark
+from proto.wire.feed_messages import GlobalIndexRule
 from storagenode.workers.archive.origins import Watermarks, origin_of
 from tests.unit.storagenode.feed.test_versions import END, NAMES, START, Region, delete, put
 
@@ -31,6 +32,18 @@ def test_an_expiry_and_an_item_that_a_split_took_count_from_their_arrival():
     assert origins(region, (START, START)) == [(region.feed()[0].timestamp, "")]
     region.receive([(delete("a"), (5, NUMBER + 1))])
     assert origins(region) == [(each.timestamp, "") for each in region.feed()]
+
+
+@pytest.mark.parametrize("archive", ["", "folder"])
+@pytest.mark.parametrize("indexes", [[], [GlobalIndexRule(2, "by-v", [("v", "N")])]])
+def test_only_an_archived_partition_records_versions_that_change_nothing(archive, indexes):
+    region = Region(archive=archive, global_indexes=indexes)
+    region.receive([(put("a", 1), (5, NUMBER))])
+    actions = put("a", 1), delete("absent"), put("b", 1)
+    region.receive([(each, (6, NUMBER)) for each in actions])
+    same = [each.key for each in region.feed() if each.is_same]
+    assert same == ([each.key for each in actions[:2]] if archive else [])
+    assert len(region.feed()) - len(same) == region.replica.item_count == 2
 
 
 def test_only_a_regions_own_writes_advance_its_written_time():

@@ -45,11 +45,13 @@ def delete(name):
 class Region(World):
     """The leader of a table's only partition in one region."""
 
-    def __init__(self, name=NAMES[0], stream=None):
+    def __init__(self, name=NAMES[0], stream=None, **more_rules):
         self.name = name
         self.number = region_number(name)
         peers = [other for other in NAMES if other != name]
-        rules = TableRules(1, ["pk"], stream=stream, replication=RegionRule(self.number, peers))
+        rules = TableRules(
+            1, ["pk"], stream=stream, replication=RegionRule(self.number, peers), **more_rules
+        )
         state = ReplicaState(STATE_VERSION, TABLE, START, END, 1, False, feed=first_state(rules, 0))
         super().__init__(state=state)
         self.sent = 0
