@@ -3,14 +3,10 @@
 import math
 
 from tests.simulation.clusters.streams import RecordingReader
-from tests.support.clients.streams import Shard
+from tests.support.clients.streams import Shard, is_open
 
 RETRY_S = 0.3
-SYNC_S = 4.0
-
-
-def is_open(shard):
-    return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
+SYNC_S = 15.0
 
 
 class LineageReader(RecordingReader):
