@@ -107,7 +107,7 @@ def test_two_old_copies_cannot_vouch_for_each_other_to_a_later_member(with_own_h
         scene.mend()
         scene.wait(LONG_S)
         assert contents(scene.c, TABLE) == scene.items
-        scene.await_verdict(scene.c, "ab", "stale")
+        scene.await_verdict(scene.c, "ab", "unproven")
 
     play(script, 0, members="ab")
 
