@@ -259,9 +259,13 @@ class Admin:
             on_demand_partitions=options.on_demand_partitions,
             stream_retention_s=options.stream_retention_s,
         )
+        regions = RegionsFeature(
+            context, tables.exchanges, options.regions, options.region_deletion_retention_s
+        )
         self.backups = Backups(
             context,
             tables.partitions,
+            regions.survey,
             interval_s=options.archive_interval_s,
             on_demand_partitions=options.on_demand_partitions,
             split_bytes=options.split_limits.size_bytes,
@@ -282,9 +286,6 @@ class Admin:
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
-        regions = RegionsFeature(
-            context, tables.exchanges, options.regions, options.region_deletion_retention_s
-        )
         self.regions, self.replicas = regions.reconciler, regions.survey
         self._views = Views(context, options.audit, moves.silent_for, regions.gauges)
         self.triggers = TriggersFeature(

@@ -13,14 +13,13 @@ from admin.control.backups.long_steps import LongSteps
 from admin.control.backups.old_records import OldRecords
 from admin.control.backups.past.moments import Moments
 from admin.control.backups.publisher import Publisher
-from admin.control.backups.reconciler import ArchiveReconciler
+from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
 from admin.control.backups.restore_jobs import RestoreJobs
 from admin.control.backups.strong_tables.periods import RecoveryPeriods
 from admin.control.backups.strong_tables.staging import Staging
 from admin.control.backups.sweeper import Sweeper
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
-from admin.control.regions.survey import ReplicaSurvey
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.job_kinds import CREATE_BACKUP, IMPORT_TABLE, RESTORE_TABLE, JobKind
 from datamodel.catalog.rows import JobRow
@@ -44,6 +43,7 @@ class Backups(Feature):
         self,
         context: AdminContext,
         partitions: PartitionLifecycle,
+        survey: Watermarks,
         *,
         interval_s: float,
         on_demand_partitions: int,
@@ -55,7 +55,6 @@ class Backups(Feature):
         self.home = home = Home(platform.archive_store, region, lambda: client.cluster_id)
         self.deletes = Deletes(home, platform.now, platform.registry)
         self.publisher = Publisher(home, self.deletes, wall_clock)
-        survey = ReplicaSurvey(catalog, client, context.peers, wall_clock)
         self.reconciler = ArchiveReconciler(
             catalog,
             client,

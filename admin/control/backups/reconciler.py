@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, Protocol
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
@@ -22,7 +22,6 @@ from admin.control.backups.home import Home
 from admin.control.backups.publisher import Publisher, window_of
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
-from admin.control.regions.survey import ReplicaSurvey
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
@@ -85,6 +84,13 @@ class Advanced:
         return at_us < self.begun_us and all(each.latest_us < at_us for each in earlier)
 
 
+class Watermarks(Protocol):
+    """Asks the members of global tables what they have."""
+
+    async def watermark(self, table: TableDescription, timeout_s: float = ...) -> Watermark | str:
+        """Return a fresh watermark of this region's replica, or why there is none."""
+
+
 class ArchiveReconciler(Reconciler):
     """The reconciler that advances archives. It also runs rounds for jobs that wait for an archive."""
 
@@ -97,7 +103,7 @@ class ArchiveReconciler(Reconciler):
         partitions: PartitionLifecycle,
         home: Home,
         publisher: Publisher,
-        survey: ReplicaSurvey,
+        survey: Watermarks,
         wall_clock: Callable[[], float],
         random_bytes: Callable[[int], bytes],
         interval_s: float,

@@ -22,7 +22,6 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_new_replica,
 )
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import Replication, TableReplica, have_numbers_of_their_own
 from datamodel.catalog.tables.table_descriptions import INVALID, TableDescription
 from datamodel.errors import (
@@ -200,7 +199,7 @@ def update_global_table(
         raise no_global_table(table.name)
     if not updates or any((each.Create is None) == (each.Delete is None) for each in updates):
         raise ValidationError("One or more parameter values were invalid")
-    changed = adopted(table)
+    changed = table
     for each in updates:
         if each.Create is not None:
             name = each.Create.RegionName

@@ -38,7 +38,6 @@ from datamodel.catalog.global_tables.shared_settings import (
     with_settings,
     with_throughput,
 )
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import (
     LEGACY_VERSION,
     Replication,
@@ -243,7 +242,7 @@ def _with_replica(
     """Return the table with a replica that is being created or deleted."""
     action = update.Create or update.Delete
     assert action is not None, "it is of these kinds"
-    changed = adopted(table) if table.replication is not None else founded(table, region, now_ms)
+    changed = table if table.replication is not None else founded(table, region, now_ms)
     replication = changed.replication
     if update.Create is not None:
         changed = with_new_replica(changed, action.RegionName, now_ms)

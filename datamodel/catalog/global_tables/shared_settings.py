@@ -33,7 +33,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from datamodel.catalog.cluster_backups.wording import time_text
+from datamodel.catalog.backups.wording import time_text
 from datamodel.catalog.global_tables.conflicts import (
     CHANGES,
     Overruled,

@@ -17,6 +17,7 @@ from datamodel.catalog.global_tables.replica_updates import (
     update_replicas,
 )
 from datamodel.catalog.global_tables.shared_settings import with_keys, with_settings
+from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.scaling.targets import ScalableTarget
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS, KeyName
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -55,8 +56,9 @@ async def replica_change(
     def change(table: TableDescription) -> TableUpdate:
         services = call.services
         known = tuple(regions(services))
+        current = table if updates[0].Update else adopted(table)
         update = update_replicas(
-            updates, table, region=services.region, known=known, now_ms=now_ms(call)
+            updates, current, region=services.region, known=known, now_ms=now_ms(call)
         )
         if keys and (keyed := with_keys(update.table, keys, now_ms(call))) is not update.table:
             update = TableUpdate(replace(keyed, version=table.version + 1), update.shown)

@@ -5,8 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.reconciler import ArchiveReconciler
-from admin.control.regions.survey import ReplicaSurvey
+from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
 from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window, row_name
 from datamodel.catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
 from datamodel.catalog.cluster_backups.wording import time_text
@@ -37,7 +36,7 @@ class Moments:
         self,
         catalog: CatalogClient,
         reconciler: ArchiveReconciler,
-        survey: ReplicaSurvey,
+        survey: Watermarks,
         now: Callable[[], float],
         wall_clock: Callable[[], float],
     ) -> None:

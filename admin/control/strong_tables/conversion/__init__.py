@@ -9,6 +9,7 @@ together.py     lets the conversions that are under way together share one fence
 copier.py       copies items, changes and tokens in rounds
 progress.py     how far a copy is, as its job stores it
 sides.py        the requests to one cluster's partitions of the table
+successors.py   ends the table's stream, and begins its successor
 retiring.py     closes the partitions that a strong table has left behind
 composition.py  puts them together
 """

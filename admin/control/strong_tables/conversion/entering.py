@@ -18,9 +18,9 @@ from uuid import UUID
 
 from admin.control.jobs import NotYet, Waits
 from admin.control.strong_tables.conversion.handover import Handover, Surroundings
+from admin.control.strong_tables.conversion.successors import hand_over_stream
 from admin.control.strong_tables.conversion.together import Together
 from admin.control.strong_tables.members import UUID_BYTES
-from admin.control.strong_tables.streams import hand_over_stream
 from admin.control.tables.partitions import placing_args
 from datamodel.catalog.job_kinds import CREATE_TABLE, Step
 from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow

@@ -21,8 +21,8 @@ from admin.control.strong_tables.conversion.entering import partition_counts
 from admin.control.strong_tables.conversion.handover import Handover, Surroundings
 from admin.control.strong_tables.conversion.progress import FROM_THE_START, stored_progress
 from admin.control.strong_tables.conversion.retiring import close_partitions
+from admin.control.strong_tables.conversion.successors import hand_over_stream
 from admin.control.strong_tables.conversion.together import Together
-from admin.control.strong_tables.streams import hand_over_stream
 from admin.control.tables.partitions import PartitionLifecycle, placing_args
 from datamodel.catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
 from datamodel.catalog.rows import JobRow

@@ -1,0 +1,80 @@
+"""Ends a table's stream in a conversion, and begins its successor."""
+
+import logging
+from dataclasses import replace
+from typing import Final
+
+from admin.control.strong_tables.conversion.handover import Surroundings
+from datamodel.catalog.jobs import ending_stream, new_stream
+from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from datamodel.catalog.rows import StreamRow, stream_key
+from datamodel.catalog.strong_tables.streams import relabelled
+from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn
+from datamodel.policies.moving import UnmovablePolicy, moved_document
+from runtime.cluster.catalog import RowWrite, insert, update
+
+log = logging.getLogger(__name__)
+
+_DENY_READS: Final = (
+    '{"Statement":{"Effect":"Deny","Principal":"*","Action":"dynamodb:GetRecords","Resource":"*"}}'
+)
+
+
+async def hand_over_stream(
+    around: Surroundings, home: TableDescription, stretch: TableDescription | None, now_ms: int
+) -> tuple[TableDescription, list[RowWrite]]:
+    """End the home's stream in a conversion, and begin its successor, with its view, tags and policy.
+
+    The streams get their final statuses from the job `apply_rules`, which the caller inserts.
+
+    Args:
+        around: Its regional cluster is the home's.
+        home: The next version of the home's row: it has just become remote, or has just lost `strong`.
+        stretch: The stretch row, which has passed `with_successor` if the table has become strong.
+        now_ms: Wall clock.
+
+    Returns:
+        The row to write in place of `home`, and the writes that go with it.
+    """
+    changed = relabelled(home, stretch, now_ms)
+    successor = new_stream(changed, now_ms)
+    if home.stream is None or successor is None:
+        return home, []
+    old = await around.regional.catalog.fetch_row(stream_key(home.table_id, home.stream.label))
+    if not isinstance(old, StreamRow):
+        return changed, [insert(successor)]
+    ended = replace(ending_stream(old), successor=successor.label)
+    policy = await _successors_policy(around, old, successor)
+    # The policy comes first, so that no router learns of the stream without it.
+    return changed, [*policy, update(ended), insert(replace(successor, tags=old.tags))]
+
+
+async def _successors_policy(
+    around: Surroundings, old: StreamRow, successor: StreamRow
+) -> list[RowWrite]:
+    """Return the write that gives a stream's policy to its successor, whose ARN it then names."""
+    catalog, region = around.regional.catalog, around.regional.name
+    row = await catalog.fetch(ResourcePolicyRow, policy_row_name(old.table_id, old.label))
+    if row is None or not row.document:
+        return []
+    arns = (
+        stream_arn(region, around.account_id, old.table_name, s.label) for s in (old, successor)
+    )
+    try:
+        document = moved_document(row.document, *arns)
+    except UnmovablePolicy as error:
+        # The conversion cannot be refused any more, and a Deny that lapsed would give records away.
+        document = _DENY_READS
+        log.warning(
+            "nobody can read a new stream until it gets a policy",
+            extra={"table": old.table_name, "reason": str(error)},
+        )
+    moved = replace(
+        row,
+        table_id=successor.table_id,
+        table_name=successor.table_name,
+        stream_label=successor.label,
+        document=document,
+        version=1,
+    )
+    return [insert(moved)]
