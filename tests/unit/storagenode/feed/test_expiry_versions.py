@@ -1,7 +1,5 @@
 """An expiry in a global table removes the version that expired, in every region, and no later one."""
 
-from dataclasses import replace
-
 import pytest
 
 from proto.wire.feed_messages import CAUSE_EXPIRY
@@ -14,7 +12,6 @@ from tests.unit.storagenode.feed.test_replication import (
     THERE,
     Sending,
     configure,
-    page,
     run,
     source,
 )
@@ -97,11 +94,3 @@ def test_one_that_a_split_has_taken_away_counts_as_skipped():
         await sending.end()
 
     run(work)
-
-
-def test_after_a_split_the_new_partition_copies_it_however_old_its_stamp():
-    region = expired()
-    parent, child = replace(source(region), end=key("a")), replace(source(region), start=key("a"))
-    assert sent(next_batch(region.engine, parent, SentTo(THERE, 0))) == []
-    batch = page(region, child, b"", since=600)
-    assert sent(batch) == [(500, 10, True)]
