@@ -20,7 +20,7 @@ from pathlib import Path
 from admin.composition import Admin, Options
 from admin.control.splits.choice import SplitLimits
 from admin.triggers.context import TriggerOptions
-from runtime import system
+from runtime import durable, system
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.audit.setup import AuditOptions
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
@@ -31,7 +31,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.backup_hold import with_backup_hold
-from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of, write_private
+from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of
 from runtime.process.lifetime import Lifetime
 from runtime.process.logging_setup import log_to_person, print_whole
 from runtime.process.network import machine_network
@@ -132,7 +132,7 @@ def _deliver(output: Path | None, key: KeyPair) -> None:
     if output is None:
         print_whole(announcement(key), sys.stdout)
     else:
-        write_private(output, key.as_file(), replace=True)
+        durable.write_file(output, key.as_file())
         keep_from_git(output)
 
 

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from raft.log_check import check_segment
 from raft.node_log import SEGMENT_HEADER, Corruption, parse_segment_header
-from runtime import system
+from runtime import durable, system
 
 log = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class FileLogStorage:
         self._slow_syncs = 0  # since the last quick one
         self._is_threads = True  # whether the writer thread has, or may have, work on the open file
         self._here: _Batch | None = None  # to be written on the loop
-        directory.mkdir(parents=True, exist_ok=True)
+        durable.make_folder(directory)
         self._removing: set[int] = set()
         self._numbers = sorted(
             int(path.name.removesuffix(_SUFFIX)) for path in directory.glob("*" + _SUFFIX)

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from raft.held_format import SUFFIX
-from runtime import system
+from runtime import durable, system
 
 
 class FileHeldStorage:
@@ -51,21 +51,10 @@ class FileHeldStorage:
 
     def write(self, name: str, parts: Iterable[bytes]) -> int:
         """See `HeldStorage`."""
-        unfinished = self._directory / f"{name}.new"
-        try:
-            with unfinished.open("wb") as file:
-                for part in parts:
-                    file.write(part)
-                    file.flush()
-                    # A sync of the node's log can have to wait for this one, so each is kept short.
-                    if self._fsync:
-                        system.sync_data(file.fileno())
-                size = file.tell()
-            unfinished.replace(self._directory / name)
-        finally:
-            unfinished.unlink(missing_ok=True)
-        self._sync_directory()
-        return size
+        # A sync of the node's log can have to wait for one of these, so the parts keep each short.
+        path = self._directory / name
+        durable.write_file(path, parts, draft=f"{name}.new", fsync=self._fsync)
+        return path.stat().st_size
 
     def read(self, name: str, offset: int, size: int) -> bytes:
         """See `HeldStorage`."""
@@ -79,12 +68,9 @@ class FileHeldStorage:
         """See `HeldStorage`."""
         for name in names:
             (self._directory / name).unlink(missing_ok=True)
-        self._sync_directory()
+        if self._fsync:
+            system.sync_directory(self._directory)
 
     def close(self) -> None:
         """See `HeldStorage`."""
         self._thread.shutdown(cancel_futures=True)
-
-    def _sync_directory(self) -> None:
-        if self._fsync:
-            system.sync_directory(self._directory)

@@ -10,6 +10,7 @@
 - `clocks/`: the cluster's time; `cpu_pressure.py`: whether a process is short of cores
 - `bulkheads/`: bounded threads and queues for what lies outside the cluster
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
+- `durable.py`: files and folders that survive a power cut
 - `aws_domains.py`: where AWS's services are, in each of its partitions
 
 Request rules, storage and consensus are never here. Read `process/platform.py` first.

@@ -16,7 +16,7 @@ import signal
 import socket
 import struct
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -113,8 +113,24 @@ def sync_directory(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         sync_file(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # some network file systems cannot, and need not
+            raise
     finally:
         os.close(descriptor)
+
+
+def try_symlink(path: Path, destination: str) -> bool:
+    """Make a symbolic link. Returns False on Windows, and on a file system that has none, such as FAT."""
+    if not hasattr(os, "O_DIRECTORY"):
+        return False
+    try:
+        path.symlink_to(destination)
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.ENOSYS, *_NOT_SUPPORTED):
+            raise
+        return False
+    return True
 
 
 def allocate(descriptor: int, offset: int, length: int) -> None:
@@ -227,6 +243,17 @@ def wait_for_lock(descriptor: int) -> None:
     """Lock a file that the processes of a cluster share. Windows runs no cluster, so there it does nothing."""
     if _fcntl is not None:
         _fcntl.flock(descriptor, _fcntl.LOCK_EX)
+
+
+@contextlib.contextmanager
+def locked_directory(path: Path) -> Iterator[None]:
+    """Hold a lock on a directory, which outlasts the replacement of its files. On Windows there is none."""
+    with contextlib.ExitStack() as stack:
+        if hasattr(os, "O_DIRECTORY"):
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, descriptor)
+            wait_for_lock(descriptor)
+        yield
 
 
 # --- sockets ---

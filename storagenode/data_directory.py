@@ -34,7 +34,7 @@ from zlib_ng.zlib_ng import crc32
 from proto.wire.disk_messages import LogHistory, Watermark
 from raft.files import refuse_newer_segments
 from raft.group import NewerRelease
-from runtime import system
+from runtime import durable, system
 from runtime.clocks.long_gaps import SEEN_TIME_VERSION, SeenTime
 
 log = logging.getLogger(__name__)
@@ -160,8 +160,7 @@ class DataDirectory:
         self.engine = path / "engine"
         self.log = path / "log"
         self.snapshots = path / "snapshots"
-        path.mkdir(parents=True, exist_ok=True)
-        self.snapshots.mkdir(exist_ok=True)
+        durable.make_folder(self.snapshots)
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o644)
         try:
             if not system.try_lock(self._lock):
@@ -302,13 +301,7 @@ class DataDirectory:
         self._store(name, msgspec.json.encode(checksummed))
 
     def _store(self, name: str, data: bytes) -> None:
-        temporary, final = self.path / f"{name}.new", self.path / name
-        with temporary.open("wb") as file:
-            file.write(data)
-            file.flush()
-            system.sync_file(file.fileno())
-        temporary.replace(final)
-        system.sync_directory(self.path)
+        durable.write_file(self.path / name, data, draft=f"{name}.new")
 
 
 def _keys_in(path: Path) -> bytes | None:

@@ -19,12 +19,12 @@ from cli.connecting.flags import (
     is_deployed,
 )
 from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from runtime import durable
 from runtime.process.key_files import (
     BadKey,
     append_master_key,
     new_access_key,
     new_master_key,
-    write_private,
 )
 from runtime.process.privacy import keep_from_git
 from runtime.settings.flags import FlagParser, seconds, typed_only, whole_seconds
@@ -222,7 +222,7 @@ def _remove_master_key(flags: argparse.Namespace) -> int:
 def _new_root_key(flags: argparse.Namespace) -> int:
     key = new_access_key(secrets.token_bytes)
     try:
-        if not write_private(flags.file, key.as_file()):
+        if not durable.write_file(flags.file, key.as_file(), replace=False):
             raise BadKey(f"{flags.file} exists already")
         keep_from_git(flags.file)
     except OSError as error:

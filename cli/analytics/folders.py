@@ -12,7 +12,7 @@ from typing import Final
 from cli.analytics.columns import distinct_names
 from cli.analytics.failures import AnalysisFailed
 from datamodel.items.items import Item
-from runtime import system
+from runtime import durable
 
 GROUPS_MAX: Final = 256
 """The values of `--split-by`. An attribute with more is no type, but probably an id."""
@@ -70,7 +70,7 @@ class PrivateFolders:
 
     def new(self, prefix: str, parent: Path) -> Path:
         """Make one in a folder. Raises `OSError`."""
-        parent.mkdir(parents=True, exist_ok=True)
+        durable.make_folder(parent)
         folder = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
         remover = subprocess.Popen(
             [sys.executable, "-I", "-S", "-c", _REMOVER, folder],
@@ -100,13 +100,8 @@ def check_free(target: Path) -> None:
 
 def publish(folder: Path, files: Sequence[Path], target: Path) -> None:
     """Let the files end in `.parquet`, and give their folder its name, durably. Raises `OSError`."""
+    durable.sync_tree(folder)  # first, so that no reader finds a `.parquet` that a cut has torn
     for file in files:
-        with file.open("r+b") as opened:
-            system.sync_file(opened.fileno())
-    for file in files:
-        file.rename(file.with_suffix(".parquet"))
-    for each in {folder, *(file.parent for file in files)}:
-        system.sync_directory(each)
+        durable.rename(file, file.with_suffix(".parquet"))
     check_free(target)
-    folder.rename(target)
-    system.sync_directory(target.parent)
+    durable.rename(folder, target)

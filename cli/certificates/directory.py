@@ -4,11 +4,9 @@
     authority/ca.pem     the signing key and its certificate, then the previous authority's during a rotation
     NAME/                ca.crt, tls.crt and tls.key of a role, of the endpoint, or of a region
 
-Each file is replaced atomically, and an interrupted step can be run again.
+A key and its certificate change in one step, and so does every other file. An interrupted step can be run again.
 """
 
-import os
-import tempfile
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -19,7 +17,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from cli.certificates.issuing import KeyPair, host_name, issue, new_authority
-from runtime import system
+from runtime import durable
 from runtime.process.privacy import private_folder
 from runtime.process.tls.roles import (
     AUTHORITIES_FILE,
@@ -101,7 +99,7 @@ class CertificateDirectory:
         is_used = bool(found) or (self._path / AUTHORITIES_FILE).exists()
         if not is_used and not self._authority_file.exists():
             private_folder(self._path, ("authority", AUTHORITIES_FILE, *wanted))
-            self._authority_file.parent.mkdir(mode=0o700, exist_ok=True)
+            durable.make_folder(self._authority_file.parent, 0o700)
             self._store_authority(new_authority(self._now))
         written = []
         for name, names in wanted.items():
@@ -159,9 +157,13 @@ class CertificateDirectory:
         if signer.certificate.not_valid_after_utc <= self._now:
             raise ValueError("the CA has expired: run `quorate certs add-ca` first")
         pair = issue(signer, name, names, self._now, days, is_client_too=name != ENDPOINT)
-        (self._path / name).mkdir(exist_ok=True)
-        _write(self._path / name / KEY_FILE, pair.key_pem(), _SECRET)
-        _write(self._path / name / CERTIFICATE_FILE, pair.certificate_pem(), _PUBLIC)
+        durable.write_together(
+            self._path / name,
+            {
+                KEY_FILE: (pair.key_pem(), _SECRET),
+                CERTIFICATE_FILE: (pair.certificate_pem(), _PUBLIC),
+            },
+        )
 
 
 def read_certificates(file: Path) -> list[x509.Certificate]:
@@ -184,17 +186,4 @@ def alternative_names(certificate: x509.Certificate) -> list[x509.GeneralName]:
 
 def _write(file: Path, data: bytes, mode: int) -> None:
     """Replace a file atomically. It keeps the owner and mode that an operator gave it."""
-    descriptor, temporary = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
-    try:
-        with open(descriptor, "wb") as out:
-            if file.exists():
-                previous = file.stat()
-                mode = previous.st_mode & 0o777
-                system.copy_owner(previous, descriptor)
-            os.chmod(temporary, mode)
-            out.write(data)
-            out.flush()
-            system.sync_file(descriptor)
-        os.replace(temporary, file)
-    finally:
-        Path(temporary).unlink(missing_ok=True)
+    durable.write_file(file, data, mode=mode, like=file.stat() if file.exists() else None)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from cli.local.cluster_file import ClusterFileError, read_cluster_file
 from cli.local.keys import ROOT_KEY_FILE
 from cli.local.local_cluster import LOOPBACK, UpOptions
+from runtime import durable
 from runtime.process.all_settings import REGION_TLS
 from runtime.settings.tls import CLUSTER_TLS
 
@@ -42,7 +43,7 @@ def close_links(data_dir: Path) -> bool:
 
     Its supervisor watches for the folder.
     """
-    (data_dir / CLUSTER_CERTS).mkdir(exist_ok=True)
+    durable.make_folder(data_dir / CLUSTER_CERTS)
     for _ in range(round(RESTART_WAIT_S / POLL_S)):
         with suppress(ClusterFileError):
             if all(

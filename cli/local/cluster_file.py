@@ -12,7 +12,7 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import Any
 
-from runtime import system
+from runtime import durable, system
 from runtime.settings.flags import ENVIRONMENT_PREFIX
 
 CLUSTER_FILE = "cluster.json"
@@ -114,13 +114,11 @@ class ClusterFile:
 
 def write_cluster_file(data_dir: Path, cluster: ClusterFile) -> None:
     """Replace the file atomically."""
-    path = data_dir / CLUSTER_FILE
-    temporary = path.with_name(f".{CLUSTER_FILE}.new")
     content = asdict(cluster)
     for process in content["processes"]:
         del process["secrets"]
-    temporary.write_text(json.dumps(content, indent=2) + "\n", encoding="utf-8")
-    temporary.replace(path)
+    text = json.dumps(content, indent=2) + "\n"
+    durable.write_file(data_dir / CLUSTER_FILE, text, draft=f".{CLUSTER_FILE}.new")
 
 
 def read_cluster_file(data_dir: Path) -> ClusterFile:

@@ -14,7 +14,7 @@ from typing import Final
 from cli.local.cluster_file import CannotStart
 from cli.local.held_nodes import held_nodes
 from cli.local.local_cluster import default_start, process_environment
-from runtime import system
+from runtime import durable
 
 PLACE_FILE: Final = "place.json"
 
@@ -94,9 +94,4 @@ def _read(path: Path) -> dict[str, str]:
 
 
 def _write(data_dir: Path, place: dict[str, str]) -> None:
-    temporary = data_dir / f".{PLACE_FILE}.new"
-    with temporary.open("w", encoding="utf-8") as file:
-        file.write(json.dumps(place) + "\n")
-        file.flush()
-        system.sync_file(file.fileno())
-    temporary.replace(data_dir / PLACE_FILE)
+    durable.write_file(data_dir / PLACE_FILE, json.dumps(place) + "\n", draft=f".{PLACE_FILE}.new")

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from cli.local.console import shown_path
-from runtime.process.key_files import KeyPair, announcement, new_master_key, write_private
+from runtime import durable
+from runtime.process.key_files import KeyPair, announcement, new_master_key
 from runtime.settings import access as access_settings
 
 MASTER_KEY_FILE: Final = "master.key"
@@ -31,7 +32,7 @@ def has_master_key(flags: argparse.Namespace) -> bool:
 def own_master_key(data_dir: Path) -> Path:
     """Return the data directory's master key file, which is made if it is missing. Raises `OSError`."""
     path = data_dir / MASTER_KEY_FILE
-    write_private(path, new_master_key(secrets.token_bytes) + "\n")
+    durable.write_file(path, new_master_key(secrets.token_bytes) + "\n", replace=False)
     return path
 
 
@@ -39,8 +40,10 @@ def share_master_key(data_dirs: Sequence[Path]) -> None:
     """Give new regions the first one's master keys, so that each can restore what another has backed up."""
     for data_dir in data_dirs:
         if not data_dir.exists():
-            write_private(
-                data_dir / MASTER_KEY_FILE, own_master_key(data_dirs[0]).read_text("utf-8")
+            durable.write_file(
+                data_dir / MASTER_KEY_FILE,
+                own_master_key(data_dirs[0]).read_text("utf-8"),
+                replace=False,
             )
 
 

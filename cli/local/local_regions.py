@@ -38,8 +38,8 @@ from cli.local.ports import PortBook, remembered_ports
 from cli.local.preflight import check_data_dir, check_further_ports, check_ports
 from cli.local.stretch import reserve_links, store_regions
 from datamodel.catalog.stretch import MEMBERS
-from runtime import system
-from runtime.process.key_files import new_access_key, write_private
+from runtime import durable, system
+from runtime.process.key_files import new_access_key
 from runtime.process.logging_setup import print_whole
 from runtime.settings.addresses import format_address
 from runtime.settings.listeners import dax_ports_of_region
@@ -188,7 +188,7 @@ def _shared_root_key(data_dir: Path, is_due: bool, out: TextIO) -> list[str]:
     path = data_dir / ROOT_KEY_FILE
     if is_due:
         key = new_access_key(secrets.token_bytes)
-        if write_private(path, key.as_file()):
+        if durable.write_file(path, key.as_file(), replace=False):
             print_whole(stored_announcement(key, path, is_terminal=out.isatty()), out)
     return [f"--root-key-file={path}"] if path.exists() else []
 

@@ -16,7 +16,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
-from runtime import system
+from runtime import durable, system
 from runtime.settings.addresses import format_address
 
 log = logging.getLogger(__name__)
@@ -108,10 +108,8 @@ class PortBook:
     def save(self) -> None:
         """Remember what was reserved, besides what earlier clusters of this directory used."""
         if not self._is_temporary:
-            new = self._path.with_name(f".{PORTS_FILE}.new")
             content = json.dumps({**self._remembered, **self._used}, indent=2, sort_keys=True)
-            new.write_text(content + "\n", encoding="utf-8")
-            new.replace(self._path)
+            durable.write_file(self._path, content + "\n", draft=f".{PORTS_FILE}.new")
         if not system.CAN_RESERVE_PORTS:
             self.close()
 

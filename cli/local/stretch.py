@@ -18,7 +18,7 @@ from cli.local.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage
 from cli.local.ports import PortBook, remembered_port
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.stretch import MEMBERS
-from runtime import system
+from runtime import durable
 from runtime.settings.addresses import format_address
 from runtime.settings.general import REGION_ENDPOINTS
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
@@ -81,16 +81,8 @@ def choose_regions(data_dir: Path | None, regions: Sequence[str]) -> tuple[str, 
 
 def store_regions(data_dir: Path, regions: Sequence[str]) -> None:
     """Mark a directory as that of a stretch cluster, unless it is marked. Raises `OSError`."""
-    if (data_dir / REGIONS_FILE).exists():
-        return
-    data_dir.mkdir(exist_ok=True)
-    temporary = data_dir / f".{REGIONS_FILE}.new"
-    with temporary.open("w", encoding="utf-8") as file:
-        file.write(json.dumps(list(regions)) + "\n")
-        file.flush()
-        system.sync_file(file.fileno())
-    temporary.replace(data_dir / REGIONS_FILE)
-    system.sync_directory(data_dir)
+    if not (data_dir / REGIONS_FILE).exists():
+        durable.write_file(data_dir / REGIONS_FILE, json.dumps(list(regions)) + "\n")
 
 
 def reserve_links(data_dir: Path) -> "closing[PortBook]":

@@ -17,7 +17,7 @@ import msgspec
 
 from cli.base.failures import CommandFailed
 from datamodel.items.attribute_values import AttributeValue
-from runtime.system import sync_directory, sync_file
+from runtime import durable
 
 VERSION: Final = 1
 
@@ -87,17 +87,8 @@ class Starts:
 
     def write(self, start: Start) -> None:
         """Store a start durably."""
-        path = self._path(start)
-        draft = path.with_suffix(f".{os.getpid()}")
         try:
-            self._folder.mkdir(parents=True, exist_ok=True)
-            with draft.open("wb") as file:
-                file.write(msgspec.json.encode(start))
-                file.flush()
-                sync_file(file.fileno())
-            draft.replace(path)
-            sync_directory(self._folder)
-            sync_directory(self._folder.parent)
+            durable.write_file(self._path(start), msgspec.json.encode(start))
         except OSError as error:
             raise CommandFailed(
                 f"the rewind cannot be noted: {error}. Set XDG_STATE_HOME to a folder that can be written"

@@ -1,7 +1,7 @@
 """What `--data-dir` holds: a storage node's directory for each cluster, and in it how far the clock was moved."""
 
 import shutil
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -10,7 +10,7 @@ import msgspec
 
 from datamodel.catalog.regions import is_region_name
 from quorate._local.flags import NAME
-from runtime import system
+from runtime import durable
 from runtime.settings.backups import BACKUPS_FOLDER
 from storagenode.data_directory import DamagedDirectory, ForeignDirectory
 
@@ -42,27 +42,18 @@ def load_clock(folder: Path) -> float:
 
 def store_clock(folder: Path, ahead_s: float) -> None:
     """Replace the file in one step."""
-    temporary = folder / f"{CLOCK_FILE}.new"
-    with temporary.open("wb") as file:
-        file.write(msgspec.json.encode(ahead_s))
-        file.flush()
-        system.sync_file(file.fileno())
-    temporary.replace(folder / CLOCK_FILE)
+    durable.write_file(folder / CLOCK_FILE, msgspec.json.encode(ahead_s), draft=f"{CLOCK_FILE}.new")
 
 
 @contextmanager
 def seeding(folders: Collection[Path]) -> Iterator[None]:
     """Mark the regions' directories as half seeded, until the block ends without an exception."""
-    _mark_seeding(folders, Path.touch)
-    yield
-    _mark_seeding(folders, Path.unlink)
-
-
-def _mark_seeding(folders: Collection[Path], change: Callable[[Path], None]) -> None:
     for folder in folders:
-        change(folder / SEEDING_FILE)
+        durable.write_file(folder / SEEDING_FILE, b"", draft=f"{SEEDING_FILE}.new")
+    yield
+    for folder in folders:
         # A mark that came back after a power cut would cost the clients' writes.
-        system.sync_directory(folder)
+        durable.remove(folder / SEEDING_FILE)
 
 
 def is_half_seeded(folder: Path) -> bool:
@@ -83,4 +74,5 @@ def delete(folder: Path) -> None:
     doomed = folder.with_name(f"{folder.name}.deleted")
     shutil.rmtree(doomed, ignore_errors=True)
     if folder.exists():
-        shutil.rmtree(folder.rename(doomed))
+        durable.rename(folder, doomed)
+        shutil.rmtree(doomed)

@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 from cli.local import keys
 from datamodel.catalog.access_rows import AuthMode
+from runtime import durable
 from runtime.process.key_files import (
     announcement,
     new_access_key,
     new_master_key,
     root_key_of,
-    write_private,
 )
 
 
@@ -43,5 +43,5 @@ def supply_root_key(flags: argparse.Namespace, random_bytes: Callable[[int], byt
     flags.root_access_key_id, flags.root_secret_access_key = key.key_id, key.secret
     if path is None:
         return announcement(key)
-    write_private(path, key.as_file())
+    durable.write_file(path, key.as_file(), replace=False)
     return keys.stored_announcement(key, path, is_terminal=sys.stdout.isatty())

@@ -8,7 +8,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from runtime import system
+from runtime import durable, system
 from runtime.audit.trail import Entry
 from runtime.bulkheads.threads import Threads
 
@@ -33,7 +33,7 @@ class TrailFile:
         self._bytes_max = bytes_max
         if path.exists() and not path.is_file():
             raise OSError(f"--audit: {path} is not a regular file")
-        path.parent.mkdir(parents=True, exist_ok=True)
+        durable.make_folder(path.parent)
         _open(path).close()
         _open(self._lock_path).close()
 
@@ -55,6 +55,8 @@ class TrailFile:
                 try:
                     system.write_whole(file.fileno(), lines)
                     system.sync_file(file.fileno())
+                    if not size:  # the file may be new
+                        system.sync_directory(self._path.parent)
                 except OSError:
                     file.truncate(size)
                     raise
@@ -62,7 +64,7 @@ class TrailFile:
     def _rotate(self) -> None:
         for older, newer in pairwise(generations(self._path)):
             with suppress(FileNotFoundError):
-                newer.replace(older)
+                durable.rename(newer, older)
 
 
 async def write_stdout(entries: Sequence[Entry]) -> None:

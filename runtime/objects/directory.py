@@ -19,7 +19,7 @@ from operator import methodcaller
 from pathlib import Path
 from typing import Final, TypeVar
 
-from runtime import system
+from runtime import durable, system
 from runtime.bulkheads.threads import Threads
 from runtime.objects.keys import check_key, folder_of
 from runtime.objects.store import (
@@ -92,14 +92,7 @@ class DirectoryStore:
 
     async def make_folder(self) -> None:
         """Create the root if it is missing, for this user alone."""
-
-        def make() -> None:
-            missing = [each for each in (self._root, *self._root.parents) if not each.exists()]
-            self._root.mkdir(stat.S_IRWXU, parents=True, exist_ok=True)
-            for folder in missing:
-                _flush_folder(folder.parent)
-
-        await self._call(make)
+        await self._call(durable.make_folder, self._root, stat.S_IRWXU)
 
     async def put(self, key: str, data: bytes) -> None:
         """See `ObjectStore`."""
@@ -301,7 +294,7 @@ class DirectoryStore:
                     folder.rmdir()
                     folder = folder.parent
             with contextlib.suppress(*_GONE):
-                _flush_folder(folder)
+                system.sync_directory(folder)
 
 
 class _Draft:
@@ -360,7 +353,7 @@ class _Draft:
         # All the way up: another process may have made a folder and not flushed it yet.
         for folder in folders:
             with contextlib.suppress(FileNotFoundError):  # the object is deleted already
-                _flush_folder(folder)
+                system.sync_directory(folder)
         return etag
 
     def close(self) -> None:
@@ -382,14 +375,6 @@ def _etag(found: os.stat_result) -> str:
     """Return a file's ETag, shaped like that of a multipart upload so that readers do not take it for an MD5."""
     facts = f"{found.st_size} {found.st_mtime_ns}".encode()
     return f"{md5(facts, usedforsecurity=False).hexdigest()}-1"
-
-
-def _flush_folder(folder: Path) -> None:
-    try:
-        system.sync_directory(folder)
-    except OSError as error:
-        if error.errno != errno.EINVAL:  # some network file systems cannot, and need not
-            raise
 
 
 def _sweep(folder: Path, before_s: float) -> None:

@@ -4,16 +4,14 @@ No message of this module repeats a secret or a line of a file.
 """
 
 import argparse
-import os
 import re
-import tempfile
 from base64 import b32encode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from runtime import system
+from runtime import durable, system
 from runtime.process.privacy import keep_from_git
 
 MASTER_KEY_LENGTH_MIN: Final = 32
@@ -82,13 +80,13 @@ def new_master_key(random_bytes: Callable[[int], bytes]) -> str:
 def append_master_key(path: Path, key: str) -> None:
     """Add a key to a master key file, or create the file. Owner and mode stay. Raises `BadKey`."""
     try:
-        if not write_private(path, f"{key}\n"):
-            text = _read(path)
-            parse_master_keys(text, str(path))
-            with path.open("a", encoding="utf-8") as file:
-                file.write(f"{key}\n" if text.endswith("\n") else f"\n{key}\n")
-                file.flush()
-                system.sync_file(file.fileno())
+        if not durable.write_file(path, f"{key}\n", replace=False):
+            real = path.resolve()
+            with system.locked_directory(real.parent):  # or one of two new keys would be lost
+                text = _read(path)
+                _split_keys(text, str(path))
+                text += "" if text.endswith("\n") else "\n"
+                durable.write_file(real, f"{text}{key}\n", like=real.stat())
         keep_from_git(path)
     except OSError as error:
         raise BadKey(f"{path}: {error.strerror}") from None
@@ -117,26 +115,41 @@ def retire_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> P
         BadKey: As `check_retirement` does, or a file cannot be written.
     """
     check_retirement(path, key_id, id_of)
-    keys, path = read_master_keys(path), path.resolve()
+    file = path = path.resolve()
     retired = path.with_name(path.name + RETIRED_SUFFIX)
-    earlier = read_master_keys(retired) if retired.exists() else []
-    contents = {
-        retired: earlier + [key for key in keys if id_of(key) == key_id and key not in earlier],
-        path: [key for key in keys if id_of(key) != key_id],
-    }
-    for file, lines in contents.items():
-        try:
-            keep_from_git(file)
-            write_private(
-                file, "".join(f"{key}\n" for key in lines), replace=True, like=path.stat()
-            )
-        except OSError as error:
-            raise BadKey(f"{file}: {error.strerror}") from None
+    try:
+        with system.locked_directory(path.parent):
+            keys = read_master_keys(path)
+            earlier = _split_keys(_read(retired), str(retired)) if retired.exists() else []
+            leaving = [key for key in keys if id_of(key) == key_id]
+            contents = {
+                retired: earlier + [key for key in leaving if key not in earlier],
+                path: [key for key in keys if key not in leaving],
+            }
+            for file, lines in contents.items():
+                keep_from_git(file)
+                durable.write_file(file, "".join(f"{key}\n" for key in lines), like=path.stat())
+    except OSError as error:
+        raise BadKey(f"{file}: {error.strerror}") from None
     return retired
 
 
 def parse_master_keys(text: str, source: str) -> list[str]:
-    """Return the master keys in a text, which white space separates. Raises `BadKey`, naming `source`."""
+    """Return the master keys in a text, which white space separates. Raises `BadKey`, naming `source`.
+
+    Releases up to 1.0.0rc1 appended in place, so a power cut could leave zero bytes, which they took for the newest
+    key. Nothing may be encrypted under those. Before a sound key they still open what was, until they are retired.
+    """
+    keys = _split_keys(text, source)
+    if "\0" in keys[-1]:
+        raise BadKey(
+            f"{source}: the newest master key has zero bytes, as a power cut leaves them. Add a key with "
+            "`quorate auth new-master-key`, and keep that line until `quorate auth remove-master-key` takes it"
+        )
+    return keys
+
+
+def _split_keys(text: str, source: str) -> list[str]:
     keys = text.split()
     if not keys or min(map(len, keys)) < MASTER_KEY_LENGTH_MIN:
         raise BadKey(
@@ -161,35 +174,6 @@ def root_key_of(flags: argparse.Namespace) -> KeyPair | None:
         found = read_access_key(flags.root_key_file)
         key_id, secret = found.key_id, found.secret
     return None if key_id is None else checked_root_key(key_id.strip(), secret.strip())
-
-
-def write_private(
-    path: Path, content: str | bytes, *, replace: bool = False, like: os.stat_result | None = None
-) -> bool:
-    """Write a file durably and in one step, of mode 0600 or with the owner and mode of `like`. Raises `OSError`.
-
-    Returns:
-        Whether it was written. An existing file stays unless `replace` is set.
-    """
-    if not replace and path.exists():
-        return False
-    path.parent.mkdir(parents=True, exist_ok=True)
-    descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            if like is not None:
-                system.copy_owner(like, descriptor)
-                Path(temporary).chmod(like.st_mode & 0o777)
-            file.write(content.encode() if isinstance(content, str) else content)
-            file.flush()
-            system.sync_file(descriptor)
-        (os.replace if replace else os.link)(temporary, path)
-    except FileExistsError:
-        return False
-    finally:
-        Path(temporary).unlink(missing_ok=True)
-    system.sync_directory(path.parent)
-    return True
 
 
 def _read(path: Path) -> str:

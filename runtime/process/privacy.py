@@ -15,7 +15,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-from runtime import system
+from runtime import durable, system
 
 IGNORE_FILE: Final = ".gitignore"
 _OF_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
@@ -75,7 +75,7 @@ def private_folder(path: Path, ours: Sequence[str]) -> None:
     Raises:
         OSError: The folder cannot be made or written.
     """
-    path.mkdir(mode=stat.S_IRWXU, parents=True, exist_ok=True)
+    durable.make_folder(path, stat.S_IRWXU)
     path = path.resolve()
     names = [name for name in os.listdir(path) if name not in _OF_NOBODY]
     own = [name for name in names if any(fnmatchcase(name, pattern) for pattern in ours)]
@@ -119,5 +119,6 @@ def _ignore(file: Path, patterns: Sequence[str]) -> None:
     lines = text.splitlines()
     missing = [each.encode() for each in patterns if each.encode() not in lines]
     if missing and b"*" not in lines:
+        # In place: the file may be a user's own, and a link. A cut loses only lines that the next start adds again.
         with file.open("ab") as out:
             out.write(b"\n" * (text[-1:] not in (b"", b"\n")) + b"\n".join(missing) + b"\n")

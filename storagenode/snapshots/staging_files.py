@@ -22,7 +22,7 @@ from google.protobuf.message import DecodeError
 from proto import control_pb2
 from raft.group import Configuration, GroupId, Member, NodeId, ReplicaId
 from raft.membership import encode_configuration
-from runtime import system
+from runtime import durable
 from storagenode.encryption.cipher import NODE_MARK, DiskCipher
 from storagenode.engines.engine import DATA, INSTALLING, Engine, Range, group_of_key
 from storagenode.snapshots.snapshots import END, BadSnapshot
@@ -71,13 +71,9 @@ def store_guard_file(directory: Path) -> None:
         state=msgspec.msgpack.encode([_UNKNOWN_STATE_VERSION]),
     )
     data = control_pb2.SnapshotChunk(head=head).SerializeToString()
-    file = directory / GUARD_FILE
-    file.touch()
-    with file.open("r+b") as target:  # never truncated: a guard may name it already
-        target.write(_LENGTH.pack(len(data)) + data)
-        target.flush()
-        system.sync_file(target.fileno())
-    system.sync_directory(directory)
+    durable.write_file(
+        directory / GUARD_FILE, _LENGTH.pack(len(data)) + data, draft=f"{GUARD_FILE}.new"
+    )
 
 
 def staging_file(directory: Path, group: int) -> Path:

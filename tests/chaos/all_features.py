@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 
 import boto3
 
+from runtime import durable
 from runtime.access.secret_cipher import MasterKey
-from runtime.process.key_files import write_private
 from tests.chaos.item_checks import Additions
 from tests.chaos.keys import begin_rotation
 from tests.chaos.tables import restore_newest_backup
@@ -95,7 +95,7 @@ class AllFeatures:
         lines = file.read_text().split()
         kept = [line for line in lines if MasterKey.from_text(line).key_id not in removable]
         if kept != lines:
-            write_private(file, "\n".join([*kept, ""]), replace=True)
+            durable.write_file(file, "\n".join([*kept, ""]))
             self._done["master keys destroyed"] += len(lines) - len(kept)
 
     def _quorate(self, *arguments):

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import os
 import socket
 from contextlib import closing, suppress
 from pathlib import Path
@@ -22,6 +21,7 @@ from admin.triggers.sandbox.messages import (
     Unpack,
     Unpacked,
 )
+from runtime import durable
 
 log = logging.getLogger(__name__)
 
@@ -117,7 +117,5 @@ def _write_authorities(request: Start, folder: Path) -> dict[str, str]:
     paths = {name: folder / f"{name}.pem" for name in VARIABLES if name in request.authorities}
     for name, path in paths.items():
         # Another process of the function may be reading the file.
-        written = path.with_suffix(".new")
-        written.write_bytes(request.authorities[name])
-        os.replace(written, path)
+        durable.write_file(path, request.authorities[name], draft=f"{name}.new", fsync=False)
     return {name: str(path) for name, path in paths.items()}

@@ -30,12 +30,12 @@ from cli.diagnosing.reaching import reach
 from cli.local.cluster_file import ClusterFileError
 from datamodel.plurals import counted
 from proto import admin_pb2
+from runtime import durable
 from runtime.inspection.asking import Inspection
 from runtime.inspection.bundle.part import FILES, read_part, versions
 from runtime.inspection.bundle.wording import Wording, as_json, loaded_literals
 from runtime.inspection.slow_requests import LIMIT_MAX, Question
 from runtime.process.channels import LARGE_ANSWERS
-from runtime.process.key_files import write_private
 from runtime.settings.setting import PROCESSES, ROUTER
 
 STANDARD_OUTPUT: Final = Path("-")
@@ -94,7 +94,7 @@ def _write(path: Path, content: bytes) -> None:
             sys.stdout.buffer.write(content)
             sys.stdout.buffer.flush()
             return
-        is_written = write_private(path, content)
+        is_written = durable.write_file(path, content, replace=False)
     except OSError as error:
         raise ClusterFileError(f"cannot write {path}: {error.strerror}") from None
     if not is_written:

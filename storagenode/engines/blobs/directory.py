@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from runtime import system
+from runtime import durable, system
 
 log = logging.getLogger(__name__)
 
@@ -117,9 +117,7 @@ class FileDirectory:
 
     def append(self, number: int, offset: int, data: bytes) -> None:
         """Write at the end of a file, and sync it."""
-        if not self._path.is_dir():
-            self._path.mkdir()
-            system.sync_directory(self._path.parent)
+        durable.make_folder(self._path)
         with self._file(number).open("r+b" if offset else "xb") as file:
             file.seek(offset)
             file.write(data)

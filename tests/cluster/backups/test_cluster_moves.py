@@ -16,7 +16,8 @@ from proto.dynamodb_pb2 import HelloRequest, ScanRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import CHANNEL_OPTIONS, Client, Credentials, bearer_token
 from quorate.errors import ValidationException
-from runtime.process.key_files import KeyPair, read_access_key, write_private
+from runtime import durable
+from runtime.process.key_files import KeyPair, read_access_key
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
@@ -38,7 +39,9 @@ def quorate(cluster, *arguments):
 
 def given_root(folder):
     path = folder / "root-key"
-    write_private(path, KeyPair(ROOT_KEY.access_key, ROOT_KEY.secret_key).as_file())
+    durable.write_file(
+        path, KeyPair(ROOT_KEY.access_key, ROOT_KEY.secret_key).as_file(), replace=False
+    )
     return "--root-key-file", str(path)
 
 

@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from quorate.client import Credentials
-from runtime.process.key_files import write_private
+from runtime import durable
 from tests.cluster.backups.test_cluster_moves import given_root, quorate
 from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
 from tests.conformance.tables import create_request
@@ -36,7 +36,7 @@ def user(iam, name):
 
 def test_keys_and_users_that_are_younger_than_the_daily_backup_come_back(tmp_path, monkeypatch):
     monkeypatch.delitem(LocalCluster.environment, "QUORATE_BACKUP_INTERVAL")
-    write_private(tmp_path / "master.key", os.urandom(32).hex())
+    durable.write_file(tmp_path / "master.key", os.urandom(32).hex(), replace=False)
     kept = (
         "--backup-store",
         str(tmp_path / "store"),
