@@ -98,9 +98,7 @@ class FileLogStorage:
         self._here: _Batch | None = None  # to be written on the loop
         durable.make_folder(directory)
         self._removing: set[int] = set()
-        self._numbers = sorted(
-            int(path.name.removesuffix(_SUFFIX)) for path in directory.glob("*" + _SUFFIX)
-        )
+        self._numbers = [int(path.stem) for path in segment_files(directory)]
         self._thread = threading.Thread(target=self._run, name="raft-log", daemon=True)
         self._thread.start()
 
@@ -154,7 +152,8 @@ class FileLogStorage:
         """Verify the durable part of the next segment, in rotation. Call this in a thread of its own.
 
         Raises:
-            raft.node_log.Corruption: The segment differs from what was written, or cannot be read.
+            raft.node_log.Corruption: The segment differs from what was written.
+            OSError: It cannot be read.
         """
         numbers = list(self._numbers)
         before, self._checked = self._checked, 0
@@ -183,8 +182,6 @@ class FileLogStorage:
             if number in self._numbers:
                 raise Corruption(f"segment {number} is gone") from None
             return
-        except OSError as error:
-            raise Corruption(f"segment {number}: {error}") from error
         self._checked = number
 
     def truncate(self, segment: int, size: int) -> None:
@@ -312,13 +309,18 @@ class FileLogStorage:
         threading.Thread(target=os.close, args=(file,), name="raft-log-removal").start()
 
 
+def segment_files(directory: Path) -> list[Path]:
+    """Return the files of a log's segments, oldest first."""
+    return system.list_files(directory, _SUFFIX)
+
+
 def refuse_newer_segments(directory: Path) -> None:
     """Check the segments' format before the node opens anything, since opening may change files.
 
     Raises:
         NewerRelease: A segment has a format that this release does not know.
     """
-    for path in sorted(directory.glob("*" + _SUFFIX)):
+    for path in segment_files(directory):
         with (
             path.open("rb") as file,
             contextlib.suppress(Corruption),

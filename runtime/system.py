@@ -133,6 +133,17 @@ def try_symlink(path: Path, destination: str) -> bool:
     return True
 
 
+def list_files(directory: Path, suffix: str) -> list[Path]:
+    """Return a directory's entries with this suffix, sorted; none if it does not exist.
+
+    Newer Pythons' `Path.glob` hides every error, so a lack of descriptors would look like lost files.
+    """
+    try:
+        return sorted(path for path in directory.iterdir() if path.suffix == suffix)
+    except FileNotFoundError:
+        return []
+
+
 def allocate(descriptor: int, offset: int, length: int) -> None:
     """Extend a file with zeros to the end of a range.
 
@@ -467,6 +478,17 @@ def open_files() -> int | None:
         return len(os.listdir("/dev/fd"))
     except OSError:
         return None
+
+
+def close_on_exec() -> None:
+    """Let `execv` close every descriptor above 2, also those that a library has opened without `O_CLOEXEC`.
+
+    Closing them at once would free their numbers while other threads still write to them.
+    """
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        if descriptor > 2:
+            with contextlib.suppress(OSError):  # closed meanwhile, as the listing's own is
+                os.set_inheritable(descriptor, False)
 
 
 def boot_id() -> str:

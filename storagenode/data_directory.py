@@ -10,7 +10,9 @@ time.json    the cluster's time as last seen and as last trusted
 engine/      LevelDB, and the blob files in engine/blobs/
 log/         raft log segments
 snapshots/   files of and for older releases (`snapshots.staging_files`)
-damaged      why the directory must not be used any more; set aside at the next start
+damaged      why the directory must not be used any more; it is set aside once the cluster can do without it
+reason       the same, in a directory that was set aside; a start ignores it
+failed       the error of the disk that ended the last process; the next start reads the files in question again
 crash        stacks of a process that crashed in native code; else empty (`crashes`)
 needs_release   the oldest release that can read all of this, if ours may not
 
@@ -24,6 +26,7 @@ import contextlib
 import glob
 import logging
 import os
+import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
@@ -32,7 +35,7 @@ import msgspec
 from zlib_ng.zlib_ng import crc32
 
 from proto.wire.disk_messages import LogHistory, Watermark
-from raft.files import refuse_newer_segments
+from raft.files import refuse_newer_segments, segment_files
 from raft.group import NewerRelease
 from runtime import durable, system
 from runtime.clocks.long_gaps import SEEN_TIME_VERSION, SeenTime
@@ -62,6 +65,8 @@ NEEDS_RELEASE = "needs_release"
 ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
 DAMAGE_NOTE = "damaged"
+REASON_NOTE = "reason"
+FAILURE_NOTE = "failed"
 KEYS = "keys"
 WATERMARKS = "watermarks.json"
 WATERMARKS_VERSION = 1
@@ -239,7 +244,7 @@ class DataDirectory:
         """Return the stored peers; none if the file is missing or damaged (they introduce themselves anew)."""
         try:
             return msgspec.json.decode((self.path / "peers.json").read_bytes(), type=list[Peer])
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        except (FileNotFoundError, msgspec.MsgspecError, UnicodeDecodeError):
             return []
 
     def store_peers(self, peers: Iterable[Peer]) -> None:
@@ -262,7 +267,7 @@ class DataDirectory:
         """The last start that was noted; None if the file is missing or damaged."""
         try:
             return msgspec.json.decode((self.path / "start.json").read_bytes(), type=LastStart)
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        except (FileNotFoundError, msgspec.MsgspecError, UnicodeDecodeError):
             return None
 
     def store_start(self, start: LastStart) -> None:
@@ -291,7 +296,7 @@ class DataDirectory:
         try:
             fields = msgspec.json.decode((self.path / name).read_bytes(), type=dict[str, Any])
             found = msgspec.convert(fields, kind)
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        except (FileNotFoundError, msgspec.MsgspecError, UnicodeDecodeError):
             return None
         is_sound = found.version == version and fields.get("crc32") == _checksum(found)
         return found if is_sound else None
@@ -366,34 +371,79 @@ def noted_damage(path: Path) -> str | None:
         return None
 
 
+def note_failure(path: Path, reason: str) -> None:
+    """Record an error of the disk for `reread`. It need not be durable: an error that lasts is met again."""
+    # An earlier error may name a file that has not been read again yet.
+    with contextlib.suppress(FileExistsError), (path / FAILURE_NOTE).open("xb") as file:
+        file.write(reason.encode(errors="replace"))
+
+
+def reread(directory: DataDirectory) -> None:
+    """After a noted error, read from the disk the file that it names, and all files that a start needs.
+
+    An error does not tell whether it lasts, and LevelDB's not even whether it was that of a read. This tells both.
+
+    Raises:
+        OSError: A file cannot be read. The note stays.
+    """
+    note, engine = directory.path / FAILURE_NOTE, directory.engine
+    if not note.exists():
+        return
+    named = re.findall(r"\d+\.(?:ldb|blob)", note.read_text("utf-8", "replace"))
+    files = [
+        *(folder / name for name in named for folder in (engine, engine / "blobs")),
+        *system.list_files(directory.path, ".json"),
+        directory.path / KEYS,
+        *segment_files(directory.log),
+        *system.list_files(engine, ".log"),
+        *system.list_files(engine, ""),  # CURRENT and the manifest
+    ]
+    for path in filter(Path.is_file, files):
+        try:
+            with path.open("rb", buffering=0) as file:
+                system.drop_cached_pages(file.fileno())
+                while file.read(1 << 20):
+                    pass
+        except OSError as error:
+            raise OSError(error.errno, error.strerror, str(path)) from None
+    note.unlink()
+
+
 def set_aside(path: Path, reason: str) -> Path:
     """Put a damaged directory out of the way; returns where it is. What starts at `path` then is a new disk.
 
     It becomes `<path>.damaged-<n>`, or, if it cannot be renamed (the root of a volume), everything in it moves to
-    `<path>/damaged-<n>`. Nothing is deleted.
+    `<path>/damaged-<n>`. Nothing is deleted. The note gets another name, so that the directory can be put back.
 
     Raises:
         OSError: It cannot be moved, or there are `ASIDE_MAX` of them already.
     """
     for number in range(1, ASIDE_MAX + 1):
         beside, within = path.with_name(f"{path.name}.damaged-{number}"), path / f"damaged-{number}"
-        if not beside.exists() and not within.exists():
+        # A folder within that has no note is that of an interrupted move.
+        if not any(each.exists() for each in (beside, within / REASON_NOTE, within / DAMAGE_NOTE)):
             break
     else:
         raise OSError(f"{path}: {ASIDE_MAX} damaged directories are kept already")
-    note_damage(path, reason)
+    if noted_damage(path) is None:
+        note_damage(path, reason)
+    (path / REASON_NOTE).unlink(missing_ok=True)  # of an earlier time
     try:
         path.rename(beside)
         target = beside
+        (beside / DAMAGE_NOTE).rename(beside / REASON_NOTE)
     except OSError:
-        within.mkdir()
+        if not path.exists():
+            raise
+        within.mkdir(exist_ok=True)
         for entry in sorted(path.iterdir()):
-            # Move the `damaged` note last, so that an interrupted move is resumed.
-            if not entry.name.startswith("damaged"):
+            # Move the note last, so that an interrupted move is resumed. Each start makes some entries anew.
+            if not entry.name.startswith("damaged") and not (within / entry.name).exists():
                 entry.rename(within / entry.name)
-        (path / DAMAGE_NOTE).rename(within / DAMAGE_NOTE)
+        (path / DAMAGE_NOTE).rename(within / REASON_NOTE)
         system.sync_directory(path)
         target = within
+    system.sync_directory(target)
     system.sync_directory(path.parent)
     log.critical(
         "data directory is damaged and set aside; this node starts as a new disk",

@@ -1,10 +1,12 @@
 """A storage node process: reads flags and clocks, opens the data directory, runs the node until SIGTERM or SIGINT.
 
-A directory that is damaged is set aside, and the process starts again as a new disk, unless it is told not to.
+A directory that is damaged is set aside once the cluster can do without it, and the process starts again as a new
+disk, unless it is told not to.
 """
 
 import argparse
 import asyncio
+import dataclasses
 import errno
 import faulthandler
 import gc
@@ -14,7 +16,8 @@ import secrets
 import shutil
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -23,8 +26,9 @@ from prometheus_client import REGISTRY
 from raft.files import FileLogStorage
 from raft.group import NewerRelease, Settings
 from raft.held_files import FileHeldStorage
-from raft.node_log import Corruption as LogCorruption
 from runtime import system
+from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
+from runtime.cluster.environment import LoopEnvironment
 from runtime.cluster.table_names import name_tables
 from runtime.cpu_pressure import CpuPressure
 from runtime.inspection.bundle.log_lines import keep_recent_lines
@@ -43,7 +47,7 @@ from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
 from runtime.settings.addresses import check_loopback
 from runtime.settings.encryption import ON
-from runtime.settings.general import THROUGHPUT_ENFORCED
+from runtime.settings.general import NO_RECOVERY, THROUGHPUT_ENFORCED
 from runtime.settings.protections import check_arguments
 from runtime.settings.setting import STORAGE, options_from
 from runtime.settings.tls import requires_mutual_tls
@@ -58,21 +62,25 @@ from storagenode.data_directory import (
     DataDirectory,
     DirectoryInUse,
     ForeignDirectory,
+    Identity,
     needed_release,
     note_damage,
+    note_failure,
     noted_damage,
+    reread,
     set_aside,
 )
 from storagenode.encryption.disk_keys import MasterKeyMissing
 from storagenode.encryption.inventory import ENTRIES
 from storagenode.engines.cold_reads.threads import ThreadPools
-from storagenode.engines.engine import EngineDamage, EngineFailure
 from storagenode.engines.opening import OPEN_FILES_PER_MB, open_engine
 from storagenode.joining.bootstrap import InitialNode
+from storagenode.joining.presence import Presence
 from storagenode.joining.twins import EXIT_IS_COPY, CopiedDisk
 from storagenode.monitoring.loop_turns import LongestTurn
+from storagenode.repair.damage import Cause, judge
+from storagenode.repair.majorities import Majorities
 from storagenode.replicas.log_entries import UnknownFormat
-from storagenode.snapshots.snapshots import BadSnapshot
 
 log = logging.getLogger(__name__)
 
@@ -93,6 +101,7 @@ REUSED_BYTES_MAX = 8 << 20
 """Freed memory below this size is kept for reuse, so that large answers cause no page faults on the loop."""
 OPEN_FILES_WANTED = 8192
 """LevelDB keeps up to a fifth of its limit of tables open, and opens every other one for each read."""
+_NEEDS_OPERATOR = (DirectoryInUse, ForeignDirectory, MasterKeyMissing, BadKey, OSError)
 
 
 def parse_flags(argv: list[str]) -> argparse.Namespace:
@@ -127,7 +136,7 @@ def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> 
     if flags.no_fsync:
         log.warning("not waiting for the disk (--no-fsync): acknowledged writes can be lost")
     try:
-        system.run_loop(_run(flags, locked))
+        return system.run_loop(_run(flags, locked))
     except NewerRelease as error:
         name = needed_release(flags.data_dir)
         log.critical(
@@ -145,20 +154,32 @@ def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> 
             error,
         )
         return EXIT_IS_COPY
-    except (DirectoryInUse, ForeignDirectory, MasterKeyMissing, BadKey) as error:
-        log.critical("cannot start: %s", error)
-        return EXIT_CONFIGURATION
-    except (EngineDamage, BadSnapshot, LogCorruption, DamagedDirectory) as error:
-        return _give_up(flags, error)
-    except (EngineFailure, UnknownFormat) as error:
+    except UnknownFormat as error:
         log.critical("cannot use the data directory: %s", error)
         return EXIT_DISK
-    except OSError as error:
-        if error.errno == errno.EIO:  # a sector of the log, say, that cannot be read
-            return _give_up(flags, error)
-        log.critical("cannot start: %s%s", error, _advice(error.errno, flags.data_dir))
+    except Exception as error:
+        cause = judge(error)
+        if cause is Cause.OTHER and not isinstance(error, _NEEDS_OPERATOR):
+            raise
+        return _fail(flags, error, cause)
+
+
+def _fail(flags: argparse.Namespace, error: Exception, cause: Cause) -> int:
+    """Report and record what has ended a start or a stop. Returns the exit status, unless the process restarts."""
+    if cause is Cause.DAMAGE:
+        log.critical("the data directory is damaged: %s", error)
+        if _may_set_aside(flags):
+            with suppress(OSError):
+                note_damage(flags.data_dir, str(error))
+                start_again()
+        return EXIT_DISK
+    number = error.errno if isinstance(error, OSError) else None
+    log.critical("cannot start: %s%s", error, _advice(number, flags.data_dir))
+    if cause is Cause.OTHER:
         return EXIT_CONFIGURATION
-    return 0
+    with suppress(OSError):
+        note_failure(flags.data_dir, str(error))
+    return EXIT_DISK
 
 
 def _advice(number: int | None, data_dir: Path) -> str:
@@ -184,37 +205,88 @@ def _check_space(path: Path) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
 
 
-def _give_up(flags: argparse.Namespace, error: Exception) -> int:
-    """Restart with an empty disk, unless the flags forbid that or the damaged data cannot be set aside."""
-    log.critical("the data directory is damaged: %s", error)
-    if flags.keep_damaged:
+def _may_set_aside(flags: argparse.Namespace) -> bool:
+    return not flags.keep_damaged and flags.recovery_mode == NO_RECOVERY
+
+
+def _unreadable(directory: DataDirectory) -> str | None:
+    """Return the error of a file that cannot be read, now that the last process has failed on the disk too."""
+    try:
+        reread(directory)
+    except OSError as error:
+        if judge(error, is_reread=True) is not Cause.DAMAGE:
+            raise
+        return str(error)
+    return None
+
+
+async def _give_up(flags: argparse.Namespace, directory: DataDirectory, damage: str) -> int:
+    """Restart with an empty disk if the cluster can do without this one. Otherwise return the exit status."""
+    if not _may_set_aside(flags):
+        log.critical("the data directory is damaged: %s", damage)
+        return EXIT_DISK
+    stop = stop_event()
+    log.error("the data directory is damaged; asking the other nodes", extra={"reason": damage})
+    need = await _why_needed(flags, directory, stop)
+    if stop.is_set():
+        return 0
+    if need:
+        log.critical(
+            "cannot start: %s is damaged (%s), and is kept because %s. Start the other storage nodes, or see"
+            " `A damaged disk that is needed` in docs/run/damage.md",
+            flags.data_dir,
+            damage,
+            need,
+        )
         return EXIT_DISK
     try:
-        set_aside(flags.data_dir, str(error))
-    except OSError as failure:
-        log.critical("cannot set the data directory aside: %s", failure)
+        set_aside(flags.data_dir, damage)
+    except OSError as error:
+        log.critical("cannot set the data directory aside: %s", error)
         return EXIT_DISK
     return start_again()
 
 
-async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | None) -> None:
+async def _why_needed(
+    flags: argparse.Namespace, directory: DataDirectory, stop: asyncio.Event
+) -> str:
+    """Ask the other nodes, with whatever the damaged directory still tells of itself and of them."""
+    options, platform = options_of(flags), _platform(flags)
+    node_id = cluster_id = ""
+    addresses = {node.address for node in options.initial_cluster}
+    with suppress(OSError, DamagedDirectory):
+        identity = directory.identity()
+        node_id, cluster_id = identity.node_id, identity.cluster_id
+    with suppress(OSError):
+        addresses.update(peer.address for peer in directory.load_peers())
+    own = Identity(
+        node_id=node_id or flags.name, name=flags.name, az=flags.az, cluster_id=cluster_id
+    )
+    dial = platform.network.dial(Presence(own, lambda _: None).client_hello)
+    environment = LoopEnvironment(asyncio.get_running_loop(), platform.now)
+    prefix, round_trip_s = platform.random_bytes(REQUEST_ID_PREFIX_SIZE), flags.round_trip_ms / 1000
+    client = ClusterClient(environment, dial, sorted(addresses), flags.az, prefix, round_trip_s)
+    majorities = Majorities(flags.name, node_id, client, dial)
+    return await majorities.why_needed(addresses, round_trip_s, stop)
+
+
+async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | None) -> int:
     directory, alone_since = locked or (DataDirectory(flags.data_dir), None)
+    if (damage := noted_damage(flags.data_dir) or _unreadable(directory)) is not None:
+        with closing(directory):
+            with suppress(OSError):
+                directory.refuse_newer()
+            return await _give_up(flags, directory, damage)
     directory.refuse_newer()
     _check_space(flags.data_dir)
-    reason = noted_damage(flags.data_dir)
-    if reason is not None:
-        if flags.keep_damaged:
-            directory.close()
-            raise EngineDamage(reason)
-        set_aside(flags.data_dir, reason)
-        directory.close()
-        directory = DataDirectory(flags.data_dir)
     private_folder(flags.data_dir, ENTRIES)
     with closing(directory), watching_for_crashes(directory):
         stop = stop_event()
         gc.set_threshold(*GC_THRESHOLDS)  # already now: recovery makes many objects, and all stay
         platform, _ = with_inspector(_platform(flags), flags, STORAGE)
-        node = StorageNode(options_of(flags, alone_since), platform, disk_of(flags, directory))
+        disk = disk_of(flags, directory)
+        disk = dataclasses.replace(disk, note_failure=partial(note_failure, flags.data_dir))
+        node = StorageNode(options_of(flags, alone_since), platform, disk)
         name_tables(node.table_names)
         await node.start()
         node.watch_files(FILES_CHECK_S, LOG_CHECK_S)
@@ -229,6 +301,7 @@ async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | 
         REGISTRY.register(turns)
         await stop.wait()
         await node.stop()
+    return 0
 
 
 def options_of(flags: argparse.Namespace, alone_since: float | None = None) -> Options:

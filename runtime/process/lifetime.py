@@ -8,6 +8,8 @@ from typing import Final, NoReturn
 
 from runtime import system
 
+log = logging.getLogger(__name__)
+
 RESTART_GRACE_S: Final = 15.0
 """How long a process that is to start again may take to stop in order. It exceeds the time of any request."""
 
@@ -43,7 +45,21 @@ class Lifetime:
 
 
 def start_again() -> NoReturn:
-    """Re-execute the process, which closes everything that was open. It keeps its id, so it needs no supervisor."""
+    """Re-execute the process with only its standard streams. It keeps its id, so it needs no supervisor.
+
+    If that fails, the process exits with a status after which a supervisor starts it again.
+    """
+    try:
+        _flush_logs()
+        system.close_on_exec()
+        os.execv(sys.executable, sys.orig_argv)
+    except OSError as error:
+        log.critical("cannot start again: %s", error)
+        _flush_logs()
+    finally:
+        os._exit(os.EX_IOERR)
+
+
+def _flush_logs() -> None:
     for handler in logging.getLogger().handlers:
         handler.flush()
-    os.execv(sys.executable, sys.orig_argv)

@@ -94,7 +94,7 @@ class Core:
             None if store is None else EncryptedStore(store, keys, platform.random_bytes)
         )
         self.engine = EncryptingEngine(disk.open_engine(), keys.cipher)
-        self.apply_round = ApplyRound(self.engine, supervisor.engine_failed)
+        self.apply_round = ApplyRound(self.engine, supervisor.disk_failed)
         self.given_up = GivenUpDisks(node_id, self.engine, supervisor.disk_damaged)
         self.peers = Peers(
             node_id,
@@ -201,7 +201,7 @@ class Core:
             self.disk.open_read_threads(),
             self.keys.cipher,
             vector_bytes_max=self.options.vector_memory_mb << 20,
-            on_engine_failure=self.supervisor.engine_hopeless,
+            on_engine_failure=self.supervisor.disk_failed,
         )
         # The node is built from the host, so the host cannot be given this callback earlier.
         self.host.on_other_generation = node.groups.handle_generation

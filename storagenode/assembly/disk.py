@@ -48,6 +48,7 @@ class LogFiles(LogStorage, Protocol):
 
         Raises:
             node_log.Corruption: The segment differs from what was written.
+            OSError: It cannot be read.
         """
 
     def close(self) -> None:
@@ -63,7 +64,8 @@ class Disk:
         open_engine: Opens the engine.
         open_log: Opens the raft log, given the size of a segment in bytes.
         exit: Ends the process at once with a status. None of its code runs afterwards.
-        replace: Records why the disk's content cannot be used, and restarts with a new disk.
+        replace: Records why the disk's content cannot be used, and restarts in order to set it aside.
+        note_failure: Records an error of the disk, so that the next start reads the files in question again.
         starts: Records the node's starts; None for a disk that has no peers.
         watermarks: Keeps the watermarks of peers' logs; None for a disk that has no peers.
         seen_time: Keeps the cluster's last time; None for a disk that does not outlast its process.
@@ -79,6 +81,7 @@ class Disk:
     open_log: Callable[[int], LogFiles]
     exit: Callable[[int], NoReturn]
     replace: Callable[[str], NoReturn]
+    note_failure: Callable[[str], None] = lambda reason: None
     starts: StartBook | None = None
     watermarks: WatermarkFile | None = None
     seen_time: SeenTimeFile | None = None

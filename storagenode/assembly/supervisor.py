@@ -3,13 +3,15 @@
 import asyncio
 import logging
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import NoReturn
 
 from raft.group import GroupId
 from raft.node_log import Corruption as LogCorruption
 from storagenode.assembly.disk import Disk
 from storagenode.data_directory import Identity
-from storagenode.engines.engine import EngineDamage, EngineFailure
+from storagenode.engines.engine import EngineFailure
+from storagenode.repair.damage import Cause, judge
 from storagenode.replicas.log_entries import UnknownFormat
 
 log = logging.getLogger(__name__)
@@ -51,26 +53,24 @@ class Supervisor:
             log.critical("the node's keys cannot be stored: %s", error)
             self._disk.exit(EXIT_DISK)
 
-    def engine_failed(self, error: EngineFailure) -> None:
-        """End the process, because the engine's content is no longer known."""
-        log.critical("the engine failed: %s", error)
-        if isinstance(error, EngineDamage):
-            self.engine_hopeless(error)
+    def disk_failed(self, error: Exception) -> NoReturn:
+        """End the process, because its engine or its log cannot be used any more."""
+        if judge(error) is Cause.DAMAGE:
+            self.disk_damaged(str(error))
+        log.critical("the disk has failed: %s", error)
+        with suppress(Exception):  # without the note, the next start only checks less
+            self._disk.note_failure(str(error))
         self._disk.exit(EXIT_DISK)
 
-    def engine_hopeless(self, error: EngineFailure) -> None:
-        """Give up this disk, because its engine cannot be repaired in place. Other nodes have its data."""
-        log.critical("the engine cannot be used: %s", error)
-        if not isinstance(error, EngineDamage):
-            self._disk.exit(EXIT_DISK)
-        self.disk_damaged(str(error))
-
     def disk_damaged(self, reason: str) -> NoReturn:
-        """Set this disk aside and start again with an empty one, or end the process if it is to be kept."""
+        """Start again in order to set this disk aside. If it is to be kept, or anything fails, end the process."""
         log.critical("the disk is damaged: %s", reason)
-        if self._keep_damaged:
-            self._disk.exit(EXIT_DISK)
-        self._disk.replace(reason)
+        if not self._keep_damaged:
+            try:
+                self._disk.replace(reason)
+            except Exception as error:  # noqa: BLE001  # the node must not go on with this disk
+                log.critical("the damage cannot be noted: %s", error)
+        self._disk.exit(EXIT_DISK)
 
     def replica_failed(self, group: GroupId, error: BaseException) -> None:
         """Handle a replica that cannot continue from memory.
@@ -93,11 +93,11 @@ class Supervisor:
                 await work
             except asyncio.CancelledError:
                 raise
-            except EngineFailure as error:
-                self.engine_failed(error)
-            except LogCorruption as error:
-                self.disk_damaged(f"the log is damaged: {error}")
-            except Exception:
+            except (EngineFailure, LogCorruption) as error:
+                self.disk_failed(error)
+            except Exception as error:
+                if judge(error) is Cause.PASSING:
+                    self.disk_failed(error)
                 if self.is_stopping:
                     # Its requests to other nodes are refused by now, because the process is stopping in order.
                     log.warning("background work was cut off", exc_info=True)

@@ -15,11 +15,9 @@ PAUSE_S: Final = 0.002
 """A cursor of `View.walk` pauses at a fence when this much time has passed since the first fence after its last
 pause."""
 
-# Damage that LevelDB takes for an error of the system: a sector that cannot be read, a table that is gone, a
-# mapping shorter than its table. Never a full disk or too many open files.
-_DAMAGED = re.compile(
-    f"{os.strerror(errno.EIO)}|(ldb|sst): ({os.strerror(errno.ENOENT)}|{os.strerror(errno.EINVAL)})"
-)
+# What LevelDB takes for an error of the system, although a table is gone, or shorter than it was. Its EIO may be
+# that of a write.
+_DAMAGED = re.compile(f"(ldb|sst): ({os.strerror(errno.ENOENT)}|{os.strerror(errno.EINVAL)})")
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from runtime.system import list_files
+
 BLOCK_BYTES = 32 << 10
 HEADER = struct.Struct("<IHB")
 _BATCH = struct.Struct("<QI")  # how a write batch begins: its first sequence number, and its count
@@ -110,7 +112,7 @@ def cut_damage(directory: Path, first: int) -> list[str]:
 def _cut_logs(directory: Path, first: int, sound_bytes: Callable[[bytes], int]) -> list[str]:
     changed: list[str] = []
     numbered = sorted(
-        (int(path.stem), path) for path in directory.glob("*.log") if path.stem.isdecimal()
+        (int(path.stem), path) for path in list_files(directory, ".log") if path.stem.isdecimal()
     )
     for number, path in numbered:
         if number < first:
@@ -153,7 +155,7 @@ def cut_manifest(directory: Path) -> list[str]:
     try:
         path = directory / (directory / "CURRENT").read_text("ascii").rstrip("\n")
         data = path.read_bytes()
-    except (OSError, ValueError):
+    except (FileNotFoundError, IsADirectoryError, ValueError):
         return []
     whole = whole_bytes(data)
     if not 0 < whole < len(data):
@@ -174,13 +176,13 @@ def first_log(directory: Path) -> int:
     Raises:
         OldManifest: That is so, or there is none although there are tables or logs.
     """
-    tables = any(directory.glob("*.ldb"))
-    if not tables and not any(directory.glob("*.log")):
+    tables = any(list_files(directory, ".ldb"))
+    if not tables and not any(list_files(directory, ".log")):
         return 0  # it was about to be created
     try:
         name = (directory / "CURRENT").read_text("ascii").rstrip("\n")
         data = (directory / name).read_bytes()
-    except (OSError, ValueError) as error:
+    except (FileNotFoundError, IsADirectoryError, ValueError) as error:
         raise OldManifest(str(error)) from error
     edit = b""
     whole = number = 0

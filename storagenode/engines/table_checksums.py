@@ -9,7 +9,7 @@ from pathlib import Path
 
 from zlib_ng.zlib_ng import crc32
 
-from storagenode.engines.engine import EngineDamage
+from storagenode.engines.engine import EngineDamage, EngineFailure
 
 PIECE_BYTES = 1 << 20
 
@@ -33,7 +33,8 @@ class TableChecksums:
             numbers: The tables in use now.
 
         Raises:
-            EngineDamage: A table has changed, or cannot be read.
+            EngineDamage: A table has changed.
+            EngineFailure: It cannot be read.
         """
         in_use = sorted(numbers)
         present = set(in_use)
@@ -66,7 +67,7 @@ class TableChecksums:
         except FileNotFoundError:
             self._offset = 0  # deleted by a compaction
         except OSError as error:
-            raise EngineDamage(f"{path}: {error}") from error
+            raise EngineFailure(f"{path}: {error}") from error
         return read + PIECE_BYTES // 16
 
     def _end(self) -> None:

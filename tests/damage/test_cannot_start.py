@@ -1,4 +1,4 @@
-"""A node that cannot start says why in one sentence, and that trying again will not help: status 78."""
+"""A node that cannot start says why in one sentence, and by status 78 if trying again will not help."""
 
 import socket
 import subprocess
@@ -34,6 +34,6 @@ def test_a_full_disk(tmp_path: Path):
         [sys.executable, "-c", full, "--name", "n", "--az", "a", "--data-dir", str(tmp_path)],
         cwd=ROOT, capture_output=True, text=True, timeout=60, check=False,
     )  # fmt: skip
-    assert done.returncode == EXIT_CONFIGURATION
+    assert done.returncode == 74, "space may come back, so supervisors must try again"
     assert "No space left" in done.stderr
     assert "MB of free space" in done.stderr

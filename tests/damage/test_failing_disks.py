@@ -215,7 +215,7 @@ def test_a_node_started_on_a_full_disk_ends_and_keeps_what_it_has(tmp_path: Path
         with full_disk(data):
             for _ in range(3):
                 done = started(data)
-                assert done.returncode == 78, done.stderr  # an operator must free space
+                assert done.returncode == 74, done.stderr
                 assert "No space left on device" in done.stderr
                 assert "damaged" not in done.stderr
         found_cluster(data)
@@ -224,25 +224,28 @@ def test_a_node_started_on_a_full_disk_ends_and_keeps_what_it_has(tmp_path: Path
 
 @pytest.mark.parametrize("file", [".raftlog", "node.json"])
 @pytest.mark.needs("cc")
-def test_a_file_that_cannot_be_read_at_the_start_is_damage(
+def test_a_file_that_cannot_be_read_at_two_starts_is_damage(
     tmp_path: Path, faulty_disk: Path, file: str
 ):
     data = tmp_path / "data"
     found_cluster(data)
     (tmp_path / "now").touch()
-    done = started(
-        data, "--keep-damaged", LD_PRELOAD=str(faulty_disk),
-        FAULTY_CALL="read", FAULTY_PATH=file, FAULTY_FLAG=str(tmp_path / "now"),
-    )  # fmt: skip
-    assert done.returncode == 74, done.stderr
-    assert "the data directory is damaged" in done.stderr
-    assert "Input/output error" in done.stderr
+    for is_again in (False, True):
+        done = started(
+            data, "--keep-damaged", LD_PRELOAD=str(faulty_disk),
+            FAULTY_CALL="read", FAULTY_PATH=file, FAULTY_FLAG=str(tmp_path / "now"),
+        )  # fmt: skip
+        assert done.returncode == 74, done.stderr
+        assert ("the data directory is damaged" in done.stderr) == is_again
+        assert "Input/output error" in done.stderr
+    found_cluster(data)
+    assert not (data / "failed").exists()
 
 
 BAD_SECTOR = """
 import os, sys
 from pathlib import Path
-from storagenode.engines.engine import EngineDamage
+from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
 
 engine = LevelEngine(Path(sys.argv[1]))
@@ -257,13 +260,13 @@ for read in (lambda view: view.get(b"d0090"), lambda view: list(view.iterate(b"d
     for view in views:
         try:
             print("read", read(view))
-        except EngineDamage as error:
-            print("damage:", error)
+        except EngineFailure as error:
+            print(f"{type(error).__name__}:", error)
 """
 
 
 @pytest.mark.needs("cc")
-def test_a_sector_under_an_open_table_that_cannot_be_read_is_damage(
+def test_a_sector_under_an_open_table_that_cannot_be_read_fails_each_read(
     tmp_path: Path, faulty_disk: Path
 ):
     """With mapped tables it would be the end of the process (SIGBUS), again and again."""
@@ -274,4 +277,6 @@ def test_a_sector_under_an_open_table_that_cannot_be_read_is_damage(
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
     assert len(lines) == 4
-    assert all(line.startswith("damage: ") and "Input/output error" in line for line in lines)
+    assert all(
+        line.startswith("EngineFailure: ") and ".ldb: Input/output error" in line for line in lines
+    )

@@ -237,6 +237,6 @@ def test_a_node_that_aborts_on_its_files_is_rebuilt_and_no_other(debians_leveldb
         )
         (aside,) = folder.parent.glob("*.damaged-*")
         assert aside.name == f"{victim}.damaged-1"
-        assert "LevelDB aborts" in (aside / "damaged").read_text()
+        assert "LevelDB aborts" in (aside / "reason").read_text()
         assert [get(client, f"before-{n}", strong=False) for n in range(50)] == list(range(50))
         client.close()

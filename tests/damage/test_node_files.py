@@ -129,7 +129,7 @@ def test_a_segment_that_loses_its_end_or_itself_is_found(written: Log, tmp_path:
     opened.files.close()
 
 
-def test_a_sector_of_the_log_that_cannot_be_read_is_damage(
+def test_a_sector_of_the_log_that_cannot_be_read_is_reported(
     written: Log, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     opened = OpenLog(written.copy(tmp_path / "live"))
@@ -140,7 +140,7 @@ def test_a_sector_of_the_log_that_cannot_be_read_is_damage(
 
     opened.sync()
     monkeypatch.setattr("raft.files.check_segment", fail)
-    with pytest.raises(Corruption, match="Input/output error"):
+    with pytest.raises(OSError, match="Input/output error"):
         checked(opened.files)
     opened.files.close()
 

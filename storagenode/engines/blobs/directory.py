@@ -15,6 +15,11 @@ log = logging.getLogger(__name__)
 SUFFIX: Final = ".blob"
 
 
+def file_name(number: int) -> str:
+    """Return the name of a blob file."""
+    return f"{number:06d}{SUFFIX}"
+
+
 class Directory(Protocol):
     """The operations on blob files. All may block, may be called from any thread, and raise `OSError`."""
 
@@ -75,7 +80,7 @@ class FileDirectory:
     def sizes(self) -> dict[int, int]:
         """The length of each file, by its number."""
         found = {}
-        for path in self._path.glob(f"*{SUFFIX}"):
+        for path in system.list_files(self._path, SUFFIX):
             if path.stem.isascii() and path.stem.isdigit():
                 with suppress(FileNotFoundError):
                     found[int(path.stem)] = path.stat().st_size
@@ -147,4 +152,4 @@ class FileDirectory:
         self._open.clear()
 
     def _file(self, number: int) -> Path:
-        return self._path / f"{number:06d}{SUFFIX}"
+        return self._path / file_name(number)

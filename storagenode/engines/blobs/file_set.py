@@ -29,7 +29,7 @@ from typing import Final
 
 from zlib_ng.zlib_ng import crc32
 
-from storagenode.engines.blobs.directory import Directory
+from storagenode.engines.blobs.directory import Directory, file_name
 from storagenode.engines.blobs.formats import (
     REFERENCE,
     BlobFile,
@@ -52,13 +52,11 @@ CHECK_BYTES: Final = 16 << 20
 """Bytes of blob files that one call of `check` verifies. Each call goes on where the last one ended, so all files
 are covered in time without one long read of the disk."""
 
-_DAMAGE: Final = (errno.ENOENT, errno.EIO)
-
 
 def failure(number: int, error: OSError) -> EngineFailure:
-    """Translate an error of the system. A file that is gone or cannot be read is damage."""
-    kind = EngineDamage if error.errno in _DAMAGE else EngineFailure
-    return kind(f"blob file {number}: {error}")
+    """Translate an error of the system. A file that is gone is damage."""
+    kind = EngineDamage if error.errno == errno.ENOENT else EngineFailure
+    return kind(f"{file_name(number)}: {error}")
 
 
 class Pin:

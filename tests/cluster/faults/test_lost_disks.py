@@ -139,7 +139,7 @@ def test_damage_is_found_and_repaired_and_never_served(
         return node_id(own_cluster, victim) not in ("", old) and is_whole(own_cluster, {old})
 
     wait_until(repaired, 90, "found and repaired", 0.3)
-    assert (directory.parent / f"{directory.name}.damaged-1" / "damaged").exists()
+    assert (directory.parent / f"{directory.name}.damaged-1" / "reason").exists()
     for n in range(400):
         assert get(client, f"before-{n}") == n
     client.close()
@@ -169,7 +169,7 @@ def test_damage_to_all_disks_at_once_does_not_end_in_an_empty_cluster(own_cluste
     for directory in directories:
         aside = directory.parent / f"{directory.name}.damaged-1"
         shutil.rmtree(directory)
-        (aside / "damaged").unlink()
+        (aside / "reason").unlink()
         aside.rename(directory)
         damage_identity(directory)  # the same bits again
     for name in names:
@@ -230,7 +230,7 @@ def test_bits_flipped_in_the_engines_files_of_a_running_node_are_never_served(
         wait_until(repaired, 120, "found and repaired", 0.3)
         assert is_alive(pid), "it starts again by itself, in place"
         aside = directory.parent / f"{directory.name}.damaged-1"
-        reason = (aside / "damaged").read_text()
+        reason = (aside / "reason").read_text()
         assert "mismatch" in reason or "is not what it was" in reason
         assert "the disk is damaged" in cluster.log_path.read_text(errors="replace")
         for n in range(400):

@@ -101,7 +101,7 @@ def test_a_running_cluster_with_tls_and_signatures(tmp_path: Path):
         cluster.restart(LOST[1])  # its disk was not deleted
         wait_until(lambda: node_id(cluster, LOST[1]) not in {"", *lost}, 60, "a new disk")
         aside = data_directory(cluster, LOST[1]).with_name(f"{LOST[1]}.damaged-1")
-        assert "has given this disk up" in (aside / "damaged").read_text()
+        assert "has given this disk up" in (aside / "reason").read_text()
         assert_serves(cluster, client, lost)
         with watcher, watcher.watch("songs", resume_token=token) as watch:
             first = next(each for changes in watch for each in changes.records)

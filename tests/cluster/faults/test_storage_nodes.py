@@ -74,7 +74,7 @@ def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):
                 return nodes.log_has("b", "data directory is damaged and set aside")
 
             await until(is_set_aside, "b starts as a new disk")
-            assert "went back in time" in (tmp_path / "b.damaged-1" / "damaged").read_text()
+            assert "went back in time" in (tmp_path / "b.damaged-1" / "reason").read_text()
             assert await nodes.put("after")
             assert await nodes.get("before") == "x"
 

@@ -21,7 +21,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from raft.log_check import check_segment
-from raft.node_log import RECEIPT, RECEIPT_MAGIC, Corruption
+from raft.node_log import RECEIPT, RECEIPT_MAGIC
 from runtime.clocks.long_gaps import SeenTime
 from storagenode.data_directory import Identity, LastStart, Peer, Watermarks
 from storagenode.engines.engine import (
@@ -131,10 +131,7 @@ class LogFiles:
         number = next((n for n in numbers if n > self._checked), numbers[0])
         self._checked = number
         file = self._files[number]
-        try:
-            data = io.BytesIO(file.read())
-        except OSError as error:
-            raise Corruption(f"segment {number}: {error}") from None
+        data = io.BytesIO(file.read())
         check_segment(data, number, file.synced if number == self._open else None, None)
 
     def read(self, segment: int) -> bytes:

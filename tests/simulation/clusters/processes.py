@@ -2,7 +2,6 @@
 the modules beside this one.
 """
 
-import errno
 import json
 import os
 from collections.abc import Callable, Mapping
@@ -29,15 +28,16 @@ from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
-from storagenode.engines.engine import Engine, EngineDamage, EngineFailure
+from storagenode.engines.engine import Engine, EngineFailure
 from storagenode.joining import rollbacks
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.joining.twins import EXIT_IS_COPY, CopiedDisk
+from storagenode.repair.damage import Cause, judge
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.snapshots import BadSnapshot
 from tests.simulation.blobs.cold_reads import SimReadThreads, has_cold_reads
 from tests.simulation.campaigns.effects import took_effect
-from tests.simulation.clusters.disk import LogFiles, Machine, SimEngine
+from tests.simulation.clusters.disk import LogFiles, Machine, SimEngine, read_error
 from tests.simulation.clusters.fake_http import FakeHttpClient
 from tests.simulation.clusters.late_copies import LateCopies
 from tests.simulation.clusters.network import Network, SimChannel, SimGrpcServer
@@ -151,7 +151,7 @@ class StorageProcess(Process):
         self.on_sync: Callable[[StorageProcess], None] | None = None
         self.files: LogFiles
         self.product: StorageNode
-        self._is_set_aside = False
+        self._is_set_aside = self._has_failed = False
         self._stops = 0  # the life that is being ended in order
         # So slow that a partition is split while an index is filled from it.
         self._backfill_rate = BACKFILL_RATES[world.seed // 2 % 2]
@@ -216,6 +216,7 @@ class StorageProcess(Process):
             open_held=self._open_held,
             exit=self._exit,
             replace=self._replace,
+            note_failure=self._note_failure,
             starts=self.machine,
             watermarks=self.machine,
             seen_time=self.machine if DELETION_PAUSE_S else None,
@@ -223,12 +224,11 @@ class StorageProcess(Process):
             free_bytes=lambda: self.machine.free_bytes,
             open_read_threads=self._open_read_threads,
         )
+        self._reread()
         try:
             self.product = StorageNode(options, platform(self), disk)
-        except EngineDamage as error:  # as in `main`
-            self._replace(str(error))
-        except OSError:
-            self._exit(EXIT_CONFIGURATION)
+        except (EngineFailure, OSError) as error:
+            self._fail(error)
         host = self.product.core.host
         self.set_log_share(self._log_share)
         turn = host._turn
@@ -273,8 +273,6 @@ class StorageProcess(Process):
         try:
             await self.product.start()
             self.product.watch_files(FILES_CHECK_S, FILES_CHECK_S)
-        except (EngineDamage, BadSnapshot, Corruption) as error:  # as in `main`
-            self._replace(str(error))
         except CopiedDisk as error:
             if (
                 self.machine.has_gone_back
@@ -284,10 +282,8 @@ class StorageProcess(Process):
                 self.world.violate("taken-for-a-copy", f"{self.name}: {error}")
             self.refusal = str(error)
             raise Exited(EXIT_IS_COPY) from error
-        except (EngineFailure, OSError) as error:
-            if isinstance(error, OSError) and error.errno == errno.EIO:
-                self._replace(str(error))
-            self._exit(EXIT_DISK)
+        except (EngineFailure, BadSnapshot, Corruption, OSError) as error:
+            self._fail(error)
         self.network.restarted(self)
 
     encrypts = False
@@ -313,9 +309,29 @@ class StorageProcess(Process):
 
     # the end
 
+    def _fail(self, error: Exception) -> NoReturn:
+        """End a start as `main` does."""
+        cause = judge(error)
+        if cause is Cause.DAMAGE:
+            self._replace(str(error))
+        self._note_failure(str(error))
+        self._exit(EXIT_DISK if cause is Cause.PASSING else EXIT_CONFIGURATION)
+
+    def _note_failure(self, reason: str) -> None:
+        self._has_failed = True
+
+    def _reread(self) -> None:
+        """Read the log after an error of the disk, as `data_directory.reread` does."""
+        if self._has_failed:
+            self._has_failed = False
+            for file in self.machine.log.values():
+                if file.is_unreadable and judge(read_error(), is_reread=True) is Cause.DAMAGE:
+                    self._replace(str(read_error()))
+
     def _exit(self, status: int) -> NoReturn:
         """The product ends its process by itself: only a disk gives it a reason to."""
-        if not self.machine.was_full:
+        is_unreadable = any(file.is_unreadable for file in self.machine.log.values())
+        if not (self.machine.was_full or is_unreadable):
             self.world.violate("fatal", f"{self.name}: exit {status}")
         raise Exited(status)
 

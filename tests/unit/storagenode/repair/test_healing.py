@@ -341,7 +341,7 @@ def test_a_directory_that_is_set_aside_makes_way_for_a_new_disk(tmp_path):
     aside = set_aside(path, "checksum mismatch")
     assert aside == tmp_path / "data.damaged-1"
     assert (aside / "engine" / "data").read_text() == "x"
-    assert (aside / "damaged").read_text() == "checksum mismatch"
+    assert (aside / "reason").read_text() == "checksum mismatch"
     directory = DataDirectory(path)
     assert noted_damage(path) is None
     identity = directory.load_identity("n1", "az1", "second")
@@ -349,6 +349,8 @@ def test_a_directory_that_is_set_aside_makes_way_for_a_new_disk(tmp_path):
     assert identity.replaces_damaged
     directory.close()
     assert set_aside(path, "again") == tmp_path / "data.damaged-2"
+    aside.rename(path)
+    assert noted_damage(path) is None, "it can be put back"
 
 
 def test_the_root_of_a_volume_is_emptied_in_place(tmp_path, monkeypatch):
@@ -363,8 +365,11 @@ def test_the_root_of_a_volume_is_emptied_in_place(tmp_path, monkeypatch):
         return rename(self, target)
 
     monkeypatch.setattr(type(path), "rename", busy)
+    (path / "damaged-1").mkdir()  # a move that was interrupted is resumed
+    (path / "engine").rename(path / "damaged-1" / "engine")
     aside = set_aside(path, "checksum mismatch")
     assert aside == path / "damaged-1"
+    assert noted_damage(aside) is None
     assert sorted(entry.name for entry in path.iterdir()) == ["damaged-1"]
     assert (aside / "node.json").exists()
     assert noted_damage(path) is None
