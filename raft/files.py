@@ -90,6 +90,7 @@ class FileLogStorage:
         self._receipts = 0
         self._settled = 0
         self._sleeps = False
+        self._syncing = threading.Lock()
         self._call_soon = call_soon
         self._now = now
         self._sync_s = 1.0  # what a sync takes, on average
@@ -184,10 +185,12 @@ class FileLogStorage:
             return
         self._checked = number
 
-    def truncate(self, segment: int, size: int) -> None:
-        """Durably cut a torn tail; what is before it is durable as well then (recovery only)."""
+    def rewrite_tail(self, segment: int, offset: int, data: bytes) -> None:
+        """See `LogStorage`. A torn write of the same bytes in the same place changes nothing that was durable."""
         with self._path(segment).open("r+b") as file:
-            file.truncate(size)
+            file.seek(offset)
+            file.write(data)
+            file.truncate()
             system.sync_file(file.fileno())
 
     def remove(self, segment: int) -> None:
@@ -243,8 +246,13 @@ class FileLogStorage:
     def _settle(self) -> None:
         written = self._receipts
         if written != self._settled and self._fsync:
-            system.sync_data(self._file)
+            self._sync()
         self._settled = written
+
+    def _sync(self) -> None:
+        """Sync the open segment. The system reports a failure to only one of two syncs, so they take turns."""
+        with self._syncing:
+            _do(lambda: system.sync_data(self._file))
 
     def _write(self, data: bytes, receipt: bytes) -> None:
         end = self._offset + len(data) + len(receipt)
@@ -255,7 +263,7 @@ class FileLogStorage:
         self._put(data)
         if self._fsync:
             began = self._now()
-            system.sync_data(self._file)
+            self._sync()
             took_s = self._now() - began
             self._sync_s += (took_s - self._sync_s) / SYNCS_AVERAGED
             self._slow_syncs = 0 if took_s < QUICK_S else self._slow_syncs + 1

@@ -224,8 +224,11 @@ class LogStorage(Protocol):
     def read(self, segment: int) -> bytes:
         """All bytes of a segment (recovery only)."""
 
-    def truncate(self, segment: int, size: int) -> None:
-        """Durably cut a torn tail, if there is one: what is before it is durable as well then (recovery only)."""
+    def rewrite_tail(self, segment: int, offset: int, data: bytes) -> None:
+        """Write `data` at `offset`, cut off what follows, and make both durable (recovery only).
+
+        `data` is what was read there. It may have been acknowledged, so no crash may find it cut off meanwhile.
+        """
 
     def remove(self, segment: int) -> None:
         """Delete a segment that nothing needs any more."""

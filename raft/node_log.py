@@ -27,6 +27,9 @@ A process that dies leaves the receipt. So what is cut off was never acknowledge
 that moment (`LogStorage.append`) and its disk had not kept what it said it had synced. Of that, only the other
 replicas could tell. (Segments of format 1 have no receipts.)
 
+A whole batch without a receipt may be one whose sync has failed. Its pages then stay readable, but count as
+written, so no later sync stores them. Recovery therefore writes it again, before anything is built on it.
+
 A group needs the records since its latest base. To free the oldest segment, every group rooted there is written
 anew (a base and its entries) a few at a time; then the file goes. Kinds are never reused.
 
@@ -392,14 +395,14 @@ class NodeLog:
         replay = _Replay(self)
         numbers = sorted(self._storage.segments())
         expected: int | None = None
-        ends: dict[int, int] = {}  # where segments are to be cut off
+        tails: dict[int, tuple[int, bytes]] = {}  # how segments are to end, and from which offset
         for position, number in enumerate(numbers):
             is_last = position == len(numbers) - 1
-            expected = self._read_segment(number, expected, replay, ends, is_last=is_last)
+            expected = self._read_segment(number, expected, replay, tails, is_last=is_last)
         self.journals = replay.finish()
-        for number, end in ends.items():
-            self._storage.truncate(number, end)
-            if end == 0:
+        for number, (offset, tail) in tails.items():
+            self._storage.rewrite_tail(number, offset, tail)
+            if offset + len(tail) == 0:
                 # Nothing was ever durable in it. (Empty now, so that it is harmless should the removal not last.)
                 self._storage.remove(number)
         self.batch = expected if expected is not None else 1
@@ -413,13 +416,14 @@ class NodeLog:
         number: int,
         expected: int | None,
         replay: "_Replay",
-        ends: dict[int, int],
+        tails: dict[int, tuple[int, bytes]],
         *,
         is_last: bool,
     ) -> int | None:
         """Replay a segment; returns the batch that must follow."""
         data = self._storage.read(number)
         position = 0
+        durable = 0  # up to here a receipt or a later batch proves that a sync has succeeded
         header = parse_segment_header(data, number)
         if header is not None:
             first, receipt_size = header
@@ -432,13 +436,15 @@ class NodeLog:
                 if sequence != expected:
                     raise Corruption(f"batch {sequence} where {expected} belongs, segment {number}")
                 replay.batch(self._decrypted(data[start:end], number, sequence), number)
+                if _parse_receipt(data, end, number) == sequence:
+                    durable = end
+                elif sequence > first:
+                    durable = position - receipt_size
                 expected += 1
                 position = end + receipt_size
         self._check_tail(data, position, number, expected, is_last=is_last)
-        if is_last or position == 0 or len(data.rstrip(b"\0")) > position:
-            # The last one in any case: its last batch may be there only because the machine outlived the
-            # process that wrote it. What is built on it from here on needs it durable.
-            ends[number] = position
+        if is_last or position == 0:
+            tails[number] = durable, data[durable:position].ljust(position - durable, b"\0")
         return expected
 
     def _decrypted(self, payload: bytes, segment: int, sequence: int) -> bytes:

@@ -73,7 +73,7 @@ class _DiscardedLog:
     def read(self, segment: int) -> bytes:
         raise AssertionError("a log in memory is never recovered")
 
-    def truncate(self, segment: int, size: int) -> None:
+    def rewrite_tail(self, segment: int, offset: int, data: bytes) -> None:
         raise AssertionError("a log in memory is never recovered")
 
     def check_next(self) -> None:

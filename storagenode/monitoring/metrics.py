@@ -78,7 +78,7 @@ class MeasuredLog:
         self.roll = storage.roll
         self.segments = storage.segments
         self.read = storage.read
-        self.truncate = storage.truncate
+        self.rewrite_tail = storage.rewrite_tail
         self.remove = storage.remove
         self.is_removing = storage.is_removing
 

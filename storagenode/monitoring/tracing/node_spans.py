@@ -89,7 +89,7 @@ class NodeSpans:
         self.roll = log.roll
         self.segments = log.segments
         self.read = log.read
-        self.truncate = log.truncate
+        self.rewrite_tail = log.rewrite_tail
         self.remove = log.remove
         self.is_removing = log.is_removing
 

@@ -45,7 +45,7 @@ class Node:
         log = SimpleNamespace(
             is_removing=None,
             append=lambda data, on_durable, receipt: self.syncing.append(on_durable),
-            **dict.fromkeys(("roll", "segments", "read", "truncate", "remove")),
+            **dict.fromkeys(("roll", "segments", "read", "rewrite_tail", "remove")),
         )
         replica = SimpleNamespace(
             group_id=GROUP,

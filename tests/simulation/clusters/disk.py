@@ -137,9 +137,9 @@ class LogFiles:
     def read(self, segment: int) -> bytes:
         return self._files[segment].read()
 
-    def truncate(self, segment: int, size: int) -> None:
+    def rewrite_tail(self, segment: int, offset: int, data: bytes) -> None:
         file = self._files[segment]
-        del file.data[size:]
+        file.data[offset:] = data
         file.is_torn = False
         file.synced = len(file.data)
 

@@ -1,7 +1,9 @@
 """A disk that tears the write in flight when its node crashes, and the record of what it must still hold."""
 
+import errno
 import random
 import re
+from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -30,8 +32,39 @@ def torn(rng: random.Random, data: bytes) -> bytes:
     return data
 
 
+class Unwritten:
+    """The bytes of a file whose sync has failed, as on ext4 and XFS.
+
+    They stay readable and count as written, so later syncs pass them over. Unless they are written again, they are
+    lost with the page cache.
+    """
+
+    def __init__(self) -> None:
+        self._ranges: list[tuple[int, int]] = []
+
+    def add(self, start: int, end: int) -> None:
+        self._ranges.append((start, end))
+
+    def written_from(self, offset: int) -> None:
+        """All that the file has from here on was written again, and synced."""
+        self._ranges = [(start, min(end, offset)) for start, end in self._ranges if start < offset]
+
+    def lose(self, rng: random.Random, data: bytearray) -> bool:
+        """The page cache is gone. Any of the sectors have reached the disk. Returns whether bytes were lost."""
+        before = bytes(data) if self._ranges else data
+        while self._ranges:
+            start, end = self._ranges.pop()
+            cached = bytes(data[start:end])
+            data[start:end] = torn(rng, cached).ljust(len(cached), b"\0")
+        return data != before
+
+
 class SimDisk:
-    """Segments of bytes. Knows what is durable; a crash tears the append in flight."""
+    """Segments of bytes. Knows what is durable; a crash tears the append in flight.
+
+    Attributes:
+        failing_syncs: How many of the next syncs fail, and leave their bytes `Unwritten`.
+    """
 
     def __init__(self, node: "SimNode") -> None:
         self._node = node
@@ -44,6 +77,8 @@ class SimDisk:
         self._receipt = 0  # bytes at the end that were written since the last sync
         self._last_batch = (0, 0)  # where the last durable one begins; a torn one may follow
         self.removals: list[int] = []
+        self.failing_syncs = 0
+        self._unwritten: defaultdict[int, Unwritten] = defaultdict(Unwritten)
 
     def append(self, data: bytes, on_durable: Callable[[], None], receipt: bytes) -> None:
         assert self._in_flight is None, "two appends at once"
@@ -69,12 +104,33 @@ class SimDisk:
             node.crash()
             self._world.after(0.05 + 2 * self._world.rng.random(), node.restart)
             return
+        if self.failing_syncs:
+            self._fail_sync()
+            return
         self._last_batch = (self._open, len(self.files[self._open]))
         self.files[self._open] += self._in_flight + receipt
         self._in_flight = None
         self._receipt = len(receipt)
         node.shadow_durable()
         node.step(on_durable)
+
+    def _fail_sync(self) -> None:
+        """The process ends, and the machine goes on."""
+        file, data, self._in_flight = self.files[self._open], self._in_flight, None
+        self._unwritten[self._open].add(len(file) - self._receipt, len(file) + len(data))
+        file += data
+        self._receipt = 0
+        self.failing_syncs -= 1
+        self._world.stats["failed syncs"] += 1
+        took_effect("raft: a failed sync left its bytes readable")
+        self._node.end_process()
+        self._world.after(0.05 + self._world.rng.random(), self._node.restart)
+
+    def drop_cache(self) -> None:
+        for number, data in self.files.items():
+            if self._unwritten[number].lose(self._world.rng, data):
+                self._world.log("lost with the page cache", self._node.name, number)
+                took_effect("raft: the bytes of a failed sync were lost")
 
     def roll(self, segment: int) -> None:
         assert segment not in self.files
@@ -88,10 +144,15 @@ class SimDisk:
     def read(self, segment: int) -> bytes:
         return bytes(self.files[segment]) + ZEROS
 
-    def truncate(self, segment: int, size: int) -> None:
-        if any(self.files[segment][size:]):
+    def rewrite_tail(self, segment: int, offset: int, data: bytes) -> None:
+        if any(self.files[segment][offset + len(data) :]):
             took_effect("raft: a start cut a torn write off")
-        del self.files[segment][size:]
+        self.files[segment][offset:] = data
+        if self.failing_syncs:
+            self.failing_syncs -= 1
+            took_effect("raft: the sync of a start failed")
+            raise OSError(errno.EIO, "the sync has failed")
+        self._unwritten[segment].written_from(offset)
 
     def remove(self, segment: int) -> None:
         self.removals.append(segment)
@@ -126,7 +187,7 @@ class SimDisk:
     def crash(self) -> None:
         """Keep what was durable and any part of the write in flight."""
         rng = self._world.rng
-        self.removals.clear()  # files whose unlink had not happened are still there
+        self.drop_cache()
         if self._receipt and rng.random() < 0.5:
             self.lose_receipt()
         data, self._in_flight = self._in_flight, None

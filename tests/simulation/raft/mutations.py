@@ -13,6 +13,7 @@ import argparse
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from typing import Any
 
 from raft import leases
 from raft.elections import Elections
@@ -20,6 +21,7 @@ from raft.group import Settings
 from raft.guard import Guard
 from raft.journal import GroupJournal
 from raft.leading import Leading
+from raft.node_log import NodeLog
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.voting import Voting
@@ -154,6 +156,13 @@ def _lease_without_margin(guard: Guard, now: float) -> bool:
         guard.settings = before
 
 
+def _trust_the_page_cache(log: NodeLog, *arguments: Any, is_last: bool) -> int | None:
+    expected, tails = READ_SEGMENT(log, *arguments, is_last=is_last), arguments[-1]
+    tails.update({number: (at + len(tail), b"") for number, (at, tail) in tails.items()})
+    return expected
+
+
+READ_SEGMENT = NodeLog._read_segment
 ROUTE = Replica.route
 RENEW_LEASE = Leading.renew_lease
 
@@ -179,6 +188,9 @@ BUGS: dict[str, Bug] = {
         ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),), "votes", "unordered"
     ),
     "an ack before its fsync": Bug(((Replica, "route", _acks_leave_early),), "crashes", "fifo"),
+    "a last batch that is synced, but not written again": Bug(
+        ((NodeLog, "_read_segment", _trust_the_page_cache),), "failed-syncs", "fifo"
+    ),
     "an ack of another term counted": Bug(((Leading, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
         ((Guard, "without_known", lambda guard, entries, first, last: entries),),

@@ -123,7 +123,7 @@ class SimNode:
             return
         self.life += 1
         self.machines = {}
-        self._gathering, possibly, self._flying = [], self._flying, []
+        self._gathering = []
         self.host = host = MultiRaftHost(
             self.name,
             SimEnvironment(self),
@@ -135,7 +135,13 @@ class SimNode:
             held=HeldLog(self._open_held(), Room(world.held_bytes)),
         )
         host.log.journal_class = partial(ObservedJournal, self)
-        recovered = host.recover()
+        try:
+            recovered = host.recover()
+        except OSError:
+            self.end_process()
+            world.after(0.05 + world.rng.random(), self.restart)
+            return
+        possibly, self._flying = self._flying, []
         self._check_recovery(possibly)
         for found in recovered:
             image = world.images[found.checkpoint_state].copy()
@@ -193,9 +199,12 @@ class SimNode:
         self.host.join_group(GroupId(group), ReplicaId(replica_id), machine, lambda: None, b"blank")
 
     def crash(self) -> None:
+        """The machine loses power."""
+        if self.host is not None:
+            self.end_process(self.disk.crash)
+
+    def end_process(self, then: Callable[[], None] = lambda: None) -> None:
         world = self.world
-        if self.host is None:
-            return
         world.log("crash", self.name)
         world.stats["crashes"] += 1
         self.suspended_at = None
@@ -203,7 +212,8 @@ class SimNode:
         self.host.stop()
         self.host = None
         self.life += 1
-        self.disk.crash()
+        self.disk.removals.clear()  # files whose unlink had not happened are still there
+        then()
         for other in world.nodes.values():
             if other is not self:
                 link = world.link(self.name, other.name)

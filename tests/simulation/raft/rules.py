@@ -487,6 +487,10 @@ RULES: dict[str, tuple[Rule, ...]] = {
             "::test_rot_in_the_last_acknowledged_batch_keeps_its_node_down",
         ),
         Rule(
+            "A start writes a last batch without a receipt again",
+            by_chance="a last batch that is synced, but not written again",
+        ),
+        Rule(
             "Only the reviewed source of the core is run",
             test="tests/unit/raft/test_pysyncobj_group.py::test_any_other_source_is_refused",
         ),

@@ -94,6 +94,7 @@ CONFIGURATIONS: dict[str, Options] = {
     "slow-disks": Options(slow_disk=0.5, slow_disk_s=1.0, reads=30.0, transfers=0.5, **_COMPACT),
     "jams": Options(jams=1.5, reads=30.0, transfers=0.5, pool=5, changes=1.0, **_COMPACT),
     "disk-faults": Options(disk_faults=0.6, slow_disk=0.2, **_COMPACT),
+    "failed-syncs": Options(failed_syncs=0.5, crashes=0.5, **_COMPACT),
     "lost-disks": Options(pool=5, changes=4.0, losses=0.6, duration_s=20.0, **_COMPACT),
     "many-groups": Options(
         groups=8, pool=5, changes=3.0, proposals=40.0, crashes=0.5, checkpoints=2.0

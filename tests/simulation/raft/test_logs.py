@@ -35,8 +35,8 @@ class Copy:
     def read(self, segment):
         return bytes(self.files[segment]) + b"\0" * 300
 
-    def truncate(self, segment, size):
-        del self.files[segment][size:]
+    def rewrite_tail(self, segment, offset, data):
+        self.files[segment][offset:] = data
 
     def remove(self, segment):
         del self.files[segment]

@@ -42,6 +42,8 @@ class Driver:
             (options.suspensions, self._suspend),
             (options.partitions, self._partition),
             (options.disk_faults, self._break_disk),
+            (options.failed_syncs, self._fail_syncs),
+            (options.failed_syncs, self._drop_cache),
             (options.jams, self._jam),
             (options.held_faults, self._disturb_held_log),
             (options.losses, self._lose_disk),
@@ -337,6 +339,16 @@ class Driver:
 
         world.after(0.1 + 1.5 * rng.random(), heal)
 
+    def _fail_syncs(self) -> None:
+        """The next sync fails, and perhaps that of the next start: on one disk, or on an array that all share."""
+        rng, world = self._world.rng, self._world
+        for node in world.nodes.values() if rng.random() < 0.5 else [self._pick()]:
+            node.disk.failing_syncs = rng.choice((1, 1, 2))
+            world.log("failing syncs", node.name, node.disk.failing_syncs)
+
+    def _drop_cache(self) -> None:
+        self._pick().disk.drop_cache()
+
     def settled(self, group: int) -> SimNode | None:
         """A leader whose configuration is certainly the one in force."""
         node = self._leader(group)
@@ -395,6 +407,7 @@ class Driver:
         world.slow_disk_s = min(world.slow_disk_s, Options.slow_disk_s)
         for node in world.nodes.values():
             node.disk.is_broken = False
+            node.disk.failing_syncs = 0
             node.resume(node.life)
             node.clear()
             node.restart()

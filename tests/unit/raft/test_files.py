@@ -1,6 +1,7 @@
 """The log's files on a real directory."""
 
 import asyncio
+import errno
 import os
 import resource
 import threading
@@ -12,6 +13,7 @@ import pytest
 from raft import files
 from raft.files import FileLogStorage
 from raft.group import LogIndex, ReplicaId, Term
+from runtime import system
 from tests.damage.node_log import CONFIGURATION, OpenLog
 
 SEGMENT_BYTES = 4096
@@ -48,6 +50,31 @@ def test_a_receipt_is_written_behind_synced_data_and_synced_at_rest(tmp_path, mo
 
     asyncio.run(scenario())
     assert synced == [b"one", b"one!", b"one!two", b"one!two?"]
+
+
+def test_no_batch_is_synced_beside_a_receipt_whose_sync_fails(tmp_path, monkeypatch):
+    """The system would report the loss of the batch's pages to the receipt's sync alone."""
+    monkeypatch.setattr(files, "REST_S", 0.01)
+    events, settling, overtaken = [], threading.Event(), threading.Event()
+
+    def sync(file):
+        if len(events) == 1 and not settling.is_set():
+            settling.set()
+            overtaken.wait(0.2)
+            raise OSError(errno.EIO, "the sync has failed")
+        events.append("synced")
+        if settling.is_set():
+            overtaken.set()
+
+    monkeypatch.setattr(system, "sync_data", sync)
+    monkeypatch.setattr(os, "_exit", lambda status: events.append("ended"))
+    storage = FileLogStorage(tmp_path, lambda then: None, SEGMENT_BYTES)
+    storage.roll(1)
+    storage.append(b"one", lambda: None, b"!")
+    assert settling.wait(10)
+    storage._write(b"two", b"!")  # as on the loop
+    storage.close()
+    assert events[:3] == ["synced", "ended", "synced"]
 
 
 def test_a_segment_takes_its_space_by_and_by(tmp_path, monkeypatch):
@@ -140,8 +167,8 @@ def test_appends_rolls_reads_and_removes(tmp_path):
         assert again.segments() == [1, 2]
         assert again.read(1) == b"onetwo".ljust(SEGMENT_BYTES, b"\0")
         assert again.read(2) == b"x" * (SEGMENT_BYTES + 10)
-        again.truncate(1, 3)
-        assert again.read(1) == b"one"
+        again.rewrite_tail(1, 1, b"NE")
+        assert again.read(1) == b"oNE"
         again.remove(1)
         again.roll(3)
         await append(again, b"three")

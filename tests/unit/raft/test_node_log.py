@@ -18,7 +18,7 @@ class MemoryStorage:
         self.files = files if files is not None else {}
         self.open = 0
         self.then = None
-        self.synced = []
+        self.rewritten = []
 
     def append(self, data, on_durable, receipt):
         assert self.then is None
@@ -41,9 +41,9 @@ class MemoryStorage:
     def read(self, segment):
         return bytes(self.files[segment]) + b"\0" * 64
 
-    def truncate(self, segment, size):
-        del self.files[segment][size:]
-        self.synced.append(segment)
+    def rewrite_tail(self, segment, offset, data):
+        self.files[segment][offset:] = data
+        self.rewritten.append((segment, offset, offset + len(data)))
 
     def remove(self, segment):
         del self.files[segment]
@@ -211,13 +211,24 @@ def test_segments_without_receipts_are_read(monkeypatch):
     assert open_log(again.files)[0].journals[7][-1] == (b"\0z", 13, 1)
 
 
-def test_recovery_makes_durable_what_a_dead_process_may_have_left_in_the_page_cache():
-    log, storage = open_log()
-    create(log)
-    sync(log, storage)
-    last = max(s for s in storage.files if storage.files[s])
-    _, again = open_log(storage.files)
-    assert again.synced == [last]
+@pytest.mark.parametrize("batches", [1, 2, 3])
+@pytest.mark.parametrize("receipts", ["all", "all but the last", "none"])
+def test_recovery_writes_again_what_is_not_known_to_be_durable(batches, receipts):
+    storage, ends = three_batches()
+    ends = ends[:batches]
+    data = storage.files[1][: ends[-1]]
+    for end in {"all": [], "all but the last": ends[-1:], "none": ends}[receipts]:
+        data[end - RECEIPT.size : end] = bytes(RECEIPT.size)
+    _, again = open_log({1: bytearray(data)})
+    durable = [0, *(end - RECEIPT.size for end in ends)][-1 if receipts == "all" else -2]
+    assert again.rewritten == [(1, durable, ends[-1])]
+    assert again.files[1] == data
+
+
+def test_recovery_writes_a_header_again_whose_batch_is_torn():
+    storage, ends = three_batches()
+    _, again = open_log({1: storage.files[1][: ends[0] - RECEIPT.size - 1]})
+    assert again.rewritten == [(1, 0, SEGMENT_HEADER.size)]
 
 
 def test_damage_before_the_last_batch_is_never_skipped():

@@ -71,13 +71,13 @@ def _recover_unsynced(recover: Any) -> Any:
     """Recovery that believes what it reads without making the last segment durable."""
 
     def recover_log(self: NodeLog) -> None:
-        truncate = self._storage.truncate
+        rewrite_tail = self._storage.rewrite_tail
 
-        def cut(segment: int, size: int) -> None:
-            if self._storage.read(segment)[size:].strip(b"\0"):
-                truncate(segment, size)
+        def cut(segment: int, offset: int, data: bytes) -> None:
+            if self._storage.read(segment)[offset + len(data) :].strip(b"\0"):
+                rewrite_tail(segment, offset, data)
 
-        with mock.patch.object(self._storage, "truncate", cut):
+        with mock.patch.object(self._storage, "rewrite_tail", cut):
             recover(self)
 
     return recover_log
