@@ -411,6 +411,10 @@ class Node:
                             extra={"group": pending.group},
                         )
 
+    def distrust_marks(self) -> None:
+        """Decide no transaction that was prepared before now. Its coordinator then prepares it anew."""
+        self._context.recovered_us = self._context.wall_micros()
+
     def is_open(self, replica: Replica) -> bool:
         """Whether the replica is this node's, and is not being closed."""
         is_ours = self.replicas.get(replica.group_id) is replica

@@ -10,7 +10,8 @@ its items. The partition of its smallest key is the *anchor*: what is decided th
               theirs is remembered, in one log entry. Without participants it is all there is
     TRY       to the anchor, when a participant has refused: what would it have said?
     COMMIT    to the participants: what was prepared is done. They say so twice: once they have *received* it, and
-              nobody sees the items as they were any more, and once it is done
+              nobody sees the items as they were any more, and once it is done. If a recovery has cost the mark,
+              the answer is the refusal PART_LOST
     CANCEL    what was prepared is forgotten
     FORGET    to the anchor, once all have done it
     ASK       to the anchor, by whoever has heard nothing for long: what became of it? What is not decided by then
@@ -60,6 +61,13 @@ DONE_BEFORE: Final = "TransactionDoneBefore"
 """The code of a participant's refusal: the same request was done under its token. The participant is the token's
 home, or its table had the anchor in another cluster. Clients never see the code."""
 
+PART_LOST: Final = "TransactionPartLost"
+"""The code with which a participant refuses COMMIT: its mark is gone, and it cannot show that it has done its part.
+That happens only after `quorate recover`. Clients never see the code."""
+
+NOT_WHOLE: Final = b"not done in full"
+"""Stands in the place of a digest, for a transaction that must never be reported as done."""
+
 AT_HOME: Final = b'{"":0}'
 """The body of the one action, a CHECK, with which a token's home takes part. No item or key has this form. Storage
 nodes before 0.13 take the action for an ordinary check, and remember nothing."""
@@ -89,6 +97,7 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         token: The key under which anchor and home remember that it was done: 16 bytes made of the client's token,
             if any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
+            A storage node's CANCEL or FORGET may have `NOT_WHOLE` here, which the partition then remembers.
         participants: All participants (DECIDE).
         timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the
             anchor's floor (CANCEL); 0: not known. The partition's further entries are later.

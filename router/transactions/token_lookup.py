@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 from datamodel.errors import (
     DynamoDBError,
     IdempotentParameterMismatchError,
+    InternalServerError,
     ServiceUnavailableError,
     TransactionInProgressError,
     error_for_code,
@@ -34,7 +35,11 @@ OPEN_PAUSE_S: Final = 0.1
 Finding: TypeAlias = Repeated | DynamoDBError | None
 """The request was done; or it must get this error; or (None) everybody has answered, and nobody knows its token."""
 
-_ABOUT_THE_TOKEN: Final = (IdempotentParameterMismatchError.code, TransactionInProgressError.code)
+_ABOUT_THE_TOKEN: Final = (
+    IdempotentParameterMismatchError.code,
+    InternalServerError.code,
+    TransactionInProgressError.code,
+)
 
 
 def recent_conversion_ms(services: Services, entries: Iterable[TableEntry]) -> int:

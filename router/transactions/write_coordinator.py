@@ -531,7 +531,7 @@ class WriteTransaction:
         if has_all:
             self._end_committed()
         else:
-            self._on_end(InternalServerError())  # it is done, but not to be seen everywhere yet
+            self._on_end(InternalServerError())  # it is decided, but not to be seen everywhere
 
     def _tell_participants(
         self,

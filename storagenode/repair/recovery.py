@@ -37,7 +37,7 @@ from storagenode.replicas.checkpoints import Checkpoints
 from storagenode.replicas.log_entries import ItemMutation, ReplicaState, encode_state
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import Tally
-from storagenode.transactions.transaction_state import Transactions
+from storagenode.transactions.transaction_state import Transactions, after_loss
 
 log = logging.getLogger(__name__)
 
@@ -114,6 +114,8 @@ class Recovery:
         async with self._lock:
             self._hold_deletions()
             self._given_up.add(node_ids)
+            # The next survey shows the operator all decisions that may list a lost mark, so no more may follow.
+            self._node.distrust_marks()
             # A partition that has left a shared group needs that group's log until its next checkpoint.
             await self._checkpoints.take()
             await self._node.durable()
@@ -214,7 +216,9 @@ class Recovery:
             mutations.append((group_key(REMOVING, GroupId(CUT_OFF + group)), cut_off))
         if survivor.end < state.end or capture.index < replica.engine_held.index:
             state = await self._as_stored(group, state, survivor.end)
-        state, records = restarts.with_new_history(group, state, self._wall_micros() // 1000)
+        now_us = self._wall_micros()
+        state = replace(state, transactions=after_loss(state.transactions, state.timestamp, now_us))
+        state, records = restarts.with_new_history(group, state, now_us // 1000)
         if state.feed_enabled:
             with closing(self._engine.sizes(*feed_range(group))) as old_records:
                 mutations += [(key, None) for key, size in old_records if size is not None]

@@ -48,6 +48,7 @@ class ReplicaContext:
         disk_waits: Where reads wait for the disk.
         write_turns: Keeps one table's writes from holding up those of others.
         failures: Logs and counts the requests that meet a bug.
+        recovered_us: When `quorate recover` last gave up disks here. Marks from before may have been on those.
     """
 
     environment: Environment
@@ -70,3 +71,4 @@ class ReplicaContext:
     disk_waits: DiskWaits = field(default_factory=DiskWaits)
     write_turns: WriteTurns = field(default_factory=WriteTurns)
     failures: RequestFailures = field(default_factory=RequestFailures)
+    recovered_us: int = 0

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import grpc
+from msgspec.structs import replace
 
 from datamodel.items.stored_items import LockedRecord
 from proto import control_pb2, control_pb2_grpc
@@ -32,6 +33,7 @@ from storagenode.replicas.splits import members_of
 from storagenode.serving.reports import Reports, open_transactions
 from storagenode.serving.splitting import Indivisible, SplitDeferred, Splitter
 from storagenode.snapshots.snapshot_sending import Busy, SnapshotSender, Unsound
+from storagenode.transactions.transaction_state import after_loss
 from storagenode.workers.global_indexes.comparing import Chunks, IndexComparer
 from storagenode.workers.global_indexes.pieces import NotComparable
 
@@ -103,6 +105,10 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             for replica in partition.replicas
         )
         state = _first_state(partition)
+        if len(members) == 1 and self._peers.given_up:
+            # It takes the place of a partition of which `quorate recover` has found no copy.
+            lost = after_loss(state.transactions, 0, partition.created_ms * 1000)
+            state = replace(state, transactions=lost)
         own = self._own()
         configuration = Configuration(members)
         try:

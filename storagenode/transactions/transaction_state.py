@@ -13,6 +13,7 @@ for long.
 """
 
 from collections.abc import Iterable, Sequence
+from hashlib import blake2b
 from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -28,6 +29,8 @@ from storagenode.engines.engine import Mutation, token_key
 DIGEST_SIZE: Final = 16
 GIVEN_UP_MAX: Final = 1_000
 """Routers whose `GivenUp` a partition keeps. Beyond that, the oldest record goes into `Transactions.floor_us`."""
+DOUBT_US: Final = 600_000_000
+"""How long after a recovery a partition expects decisions about marks that it has lost. A request lasts seconds."""
 RECENT_TOKENS_MAX: Final = 5_000
 """Tokens that a leader notes for a copy, which asks several times a second. With more it gives the notes up."""
 
@@ -84,7 +87,10 @@ class Forgotten(msgspec.Struct, array_like=True, tag=4, gc=False, frozen=True):
 
 
 class Remembered(msgspec.Struct, array_like=True, tag=5, gc=False, frozen=True):
-    """The request with this digest was done under a token. `anchor` is its smallest key, or that of the home."""
+    """The request with this digest was done under a token. `anchor` is its smallest key, or that of the home.
+
+    A *receipt* has the same form, and says how a mark has ended (`receipt_token`).
+    """
 
     token: bytes
     digest: bytes
@@ -126,6 +132,14 @@ class TransactionState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     generation: int = 0
     given_up: list[GivenUp] = []
     floor_us: int = 0
+    doubted_us: tuple[int, int] = (0, 0)
+
+
+def after_loss(state: TransactionState, kept_us: int, now_us: int) -> TransactionState:
+    """Return the state of a partition that `quorate recover` lets go on without its entries after `kept_us`."""
+    since, until = state.doubted_us
+    since = since if now_us <= until else kept_us
+    return msgspec.structs.replace(state, doubted_us=(since, now_us + DOUBT_US))
 
 
 class RecentTokens(NamedTuple):
@@ -147,12 +161,13 @@ class Transactions:
         generation: The generation in which tokens are remembered now.
         given_up: Newest transaction of each router that was given up here, the oldest record first.
         floor_us: A mark of this time or an earlier one may have been released because of a record that is gone.
+        doubted_us: The times between which a decision may list a mark that a recovery has lost here.
         recent_tokens: None unless a copy of the table has asked this replica for its tokens. It is not replicated.
     """
 
     __slots__ = (
-        "changing", "decided", "floor_us", "generation", "given_up", "locked", "prepared", "prepared_bytes",
-        "recent_tokens",
+        "changing", "decided", "doubted_us", "floor_us", "generation", "given_up", "locked", "prepared",
+        "prepared_bytes", "recent_tokens",
     )  # fmt: skip
 
     def __init__(self, state: TransactionState) -> None:
@@ -164,6 +179,7 @@ class Transactions:
         self.generation = state.generation
         self.given_up = {router_of(each.transaction): each for each in state.given_up}
         self.floor_us = state.floor_us
+        self.doubted_us = state.doubted_us
         self.recent_tokens: RecentTokens | None = None
         for each in state.prepared:
             self._mark(each)
@@ -179,7 +195,16 @@ class Transactions:
             self.generation,
             list(self.given_up.values()),
             self.floor_us,
+            self.doubted_us,
         )
+
+    def may_have_lost(self, decided_us: int, now_us: int) -> bool:
+        """Whether a recovery may have cost the mark of a transaction that was decided then; 0: at an unknown time.
+
+        A decision is later than its marks. Its stamp may lie in the future, but it was not made there.
+        """
+        since, until = self.doubted_us
+        return not 0 < decided_us <= since and min(decided_us or now_us, now_us) <= until
 
     def is_given_up(self, transaction: bytes, marked_us: int = 0) -> bool:
         """Whether a record forbids deciding a transaction here, and covers a mark of the time `marked_us`."""
@@ -306,6 +331,11 @@ def router_of(transaction: bytes) -> bytes:
     return transaction[:8]
 
 
+def receipt_token(transaction: bytes, mark: int) -> bytes:
+    """Return the token under which a participant remembers how one of its marks has ended."""
+    return blake2b(b"%b%d" % (transaction, mark), digest_size=16, person=b"receipt").digest()
+
+
 def size_of(changes: Sequence[TransactionChange]) -> int:
     """Estimate the bytes that these changes take in a log entry, never too low."""
     size = 0
@@ -316,6 +346,8 @@ def size_of(changes: Sequence[TransactionChange]) -> int:
             size += sum(96 + 24 * len(r.global_units or ()) for r in change.results)
         elif isinstance(change, Decided):
             size += sum(16 + sum(len(key) + 8 for key in p.keys) for p in change.participants)
+        elif isinstance(change, Remembered):
+            size += len(change.anchor)
     return size
 
 

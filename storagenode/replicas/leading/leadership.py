@@ -109,7 +109,7 @@ class Leadership:
         self.shared = shared
         self.failures = context.failures
         self._load = owner.status.load
-        self._environment = environment = context.environment
+        self._environment = context.environment
         self._round = context.round
         self._wall_micros = context.wall_micros
         self._confirm_replica = confirm
@@ -129,7 +129,7 @@ class Leadership:
         self.changes = ChangeCache(engine, owner.group_id)
         self.versions = versions = LeaderVersions(owner, engine, self._overlay, ask)
         self.transactions = transactions = LeaderTransactions(
-            owner, held.get, ask, environment.now, feed, draft
+            owner, held.get, ask, context, feed, draft
         )
         self.scrub = ScrubPart(ask)
         self._parts: tuple[EntryPart, ...] = (split, feed, versions, transactions, self.scrub)

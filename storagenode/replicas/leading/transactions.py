@@ -10,6 +10,8 @@ from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
+from msgspec.structs import replace
+
 from proto.wire.copy_messages import ROUNDS_SOURCE
 from proto.wire.feed_messages import LocalIndexRule
 from proto.wire.messages import (
@@ -34,6 +36,8 @@ from proto.wire.transaction_messages import (
     DECIDE,
     DONE_BEFORE,
     JOINT,
+    NOT_WHOLE,
+    PART_LOST,
     PREPARE,
     REPEATED,
     TRY,
@@ -42,11 +46,12 @@ from proto.wire.transaction_messages import (
     TransactionStep,
 )
 from storagenode.engines.engine import token_key
+from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.evaluation import Effect, Refusal
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.pending_writes import Reply
+from storagenode.replicas.leading.pending_writes import Reply, entry_bytes
 from storagenode.replicas.status import ReplicaStatus
 from storagenode.transactions.transaction_state import (
     Decided,
@@ -58,6 +63,7 @@ from storagenode.transactions.transaction_state import (
     TokensAged,
     TransactionChange,
     Transactions,
+    receipt_token,
     token_digest,
 )
 
@@ -66,7 +72,13 @@ IN_PROGRESS: Final = "Transaction from previous request is still in progress"
 _OTHER_REQUEST: Final = Refusal("IdempotentParameterMismatchException", "", [])
 _IN_PROGRESS: Final = Refusal("TransactionInProgressException", IN_PROGRESS, [])
 _DONE_BEFORE: Final = Refusal(DONE_BEFORE, "", [])
-TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE)
+_NOT_WHOLE: Final = Refusal(
+    "InternalServerError", "Disks were lost, and this transaction may be done in part", []
+)
+_PART_LOST: Final = Refusal(PART_LOST, "", [])
+_WHOLE: Final = b"its part is done"
+"""The digest in the receipt of a mark that was committed."""
+TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE, _NOT_WHOLE)
 """The refusals that reject a client's request as a whole, and cancel nothing."""
 _key_of: Final[Callable[[Action], bytes]] = attrgetter("key")
 _NO_ITEM: Final = ActionResult(0, 0)
@@ -100,7 +112,7 @@ class LeaderTransactions(EntryPart):
         owner: TransactionOwner,
         engine_get: Callable[[bytes], bytes | None],
         ask: Callable[[], None],
-        now: Callable[[], float],
+        context: ReplicaContext,
         feed: LeaderFeed,
         draft: Draft,
     ) -> None:
@@ -110,7 +122,7 @@ class LeaderTransactions(EntryPart):
             owner: The replica, with its applied state.
             engine_get: Reads the engine.
             ask: Requests a log entry soon.
-            now: Monotonic seconds.
+            context: What the node's replicas share.
             feed: Says whether the partition is archived.
             draft: The entry being built.
         """
@@ -120,7 +132,8 @@ class LeaderTransactions(EntryPart):
         self._owner = owner
         self._engine_get = engine_get
         self._ask = ask
-        self._now = now
+        self._context = context
+        self._now = context.environment.now
         self.wanted: list[TransactionChange] = []
         self.is_asked = False
         self._view = Transactions(owner.transactions.state())
@@ -134,7 +147,7 @@ class LeaderTransactions(EntryPart):
         # received any decision. So reads wait, and the anchor is asked at once.
         inherited = owner.transactions.prepared
         self._acknowledged = set(inherited)
-        old = now() - ABANDONED_S
+        old = self._now() - ABANDONED_S
         self._seen = {(each.transaction, each.mark): old for each in inherited.values()}
 
     # --- entries ---
@@ -405,15 +418,18 @@ class LeaderTransactions(EntryPart):
         anchor = min(map(_key_of, request.actions))
         if step.token:
             digest, rests_on = self._remembered(step.token, anchor)
+            if digest == NOT_WHOLE:
+                return _NOT_WHOLE, rests_on
             if digest is not None:
                 known = digest == step.digest
                 return Reply(self._done_before(step.token)) if known else _OTHER_REQUEST, rests_on
         if (step.participants or step.kind == JOINT) and self._view.is_given_up(transaction):
             # Probe: a decision is refused because its transaction was given up.
             return Reply(_answer(CANCELLED)), self._given_up_number
-        if 0 < (step.oldest_mark_us or step.timestamp) <= self._view.floor_us:
-            # Nobody knows any more whether it was given up. A living coordinator begins anew above the floor.
-            return Reply(_answer(CANCELLED, self._view.floor_us)), self._given_up_number
+        floor_us = max(self._view.floor_us, self._context.recovered_us)
+        if 0 < (step.oldest_mark_us or step.timestamp) <= floor_us:
+            # Nobody knows whether its marks are still there. A living coordinator begins anew above the floor.
+            return Reply(_answer(CANCELLED, floor_us)), self._given_up_number
         effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
             return effect, rests_on
@@ -433,9 +449,9 @@ class LeaderTransactions(EntryPart):
 
     def _stored_digest(self, token: bytes, anchor: bytes) -> bytes | None:
         newest = self._view.generation
-        record = self._engine_get(token_key(newest - 1, anchor, token)) if newest else None
-        if record is None:
-            record = self._engine_get(token_key(newest, anchor, token))
+        record = self._engine_get(token_key(newest, anchor, token))
+        if record is None and newest:
+            record = self._engine_get(token_key(newest - 1, anchor, token))
         return None if record is None else token_digest(record)
 
     def token_keys(self, token: bytes, anchor: bytes) -> list[bytes]:
@@ -469,9 +485,9 @@ class LeaderTransactions(EntryPart):
             or prepared is None
             or prepared.mark != step.mark
         ):
-            # A mark that a decision lists is never cancelled, so one that is gone was committed.
             # Probe: a COMMIT finds its mark gone.
-            return Effect(), self._numbers.get(step.transaction, 0)
+            answer = Effect() if self._was_committed(step) else _PART_LOST
+            return answer, self._numbers.get(step.transaction, 0)
         if self._lacks_time(step):
             return Reply(lambda id_, _: Unavailable(id_, "the decision's time is not known")), 0
         actions = [action for action in prepared.actions if action.is_change]
@@ -486,19 +502,48 @@ class LeaderTransactions(EntryPart):
             if _is_home(prepared.actions):
                 key = prepared.actions[0].key
                 effect.transaction.append(Remembered(prepared.token, prepared.digest, key))
+            if self._may_have_lost(step):
+                with_receipts = [*effect.transaction, *_receipts(prepared, _WHOLE)]
+                size = entry_bytes(replace(effect, transaction=with_receipts))
+                # What overfills an empty entry would be refused. Without receipts, a repeated COMMIT is in doubt.
+                if self._draft.outcomes or size <= self._draft.budget:
+                    effect.transaction = with_receipts
         return effect, 0
+
+    def _may_have_lost(self, step: TransactionStep) -> bool:
+        return self._view.may_have_lost(step.timestamp, self._context.wall_micros())
+
+    def _was_committed(self, step: TransactionStep) -> bool:
+        """Whether the mark of a COMMIT is gone because its part was done.
+
+        Only a recovery ends a mark otherwise that a decision lists: it loses the mark, or it loses the decision,
+        and the mark is cancelled as abandoned. Receipts tell these cases apart.
+        """
+        if not step.mark:
+            return True  # the sender only wants to learn the partition's position
+        token = receipt_token(step.transaction, step.mark)
+        for key in _ends(step.keys):
+            if (digest := self._remembered(token, key)[0]) is not None:
+                return digest == _WHOLE
+        return not self._may_have_lost(step)
 
     def _cancel(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
         """Release the transaction's mark."""
         applied = self._owner.transactions.prepared.get(step.transaction)
         is_marked = step.transaction in self._view.prepared
         if is_marked and (not step.mark or (applied is not None and applied.mark == step.mark)):
-            return Effect(transaction=[Released(step.transaction)]), 0
+            changes: list[TransactionChange] = [Released(step.transaction)]
+            if step.digest == NOT_WHOLE and applied is not None:
+                changes += _receipts(applied, NOT_WHOLE)
+            return Effect(transaction=changes), 0
         return Effect(), self._numbers.get(step.transaction, 0)
 
     def _forget(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
-        """Forget a decision that all participants have carried out, with the next entry that is made anyway."""
-        if step.transaction in self._view.decided:
+        """Forget a decision that all participants have answered, with the next entry that is made anyway."""
+        decided = self._view.decided.get(step.transaction)
+        if decided is not None:
+            if step.digest == NOT_WHOLE and decided.token:
+                self.wanted.append(Remembered(decided.token, NOT_WHOLE, decided.anchor))
             self.wanted.append(Forgotten(step.transaction))
         return Effect(), 0
 
@@ -531,6 +576,16 @@ class LeaderTransactions(EntryPart):
 
 def _answer(outcome: TransactionOutcome, timestamp: int = 0) -> Callable[[int, int], Answer]:
     return lambda request_id, _position: TransactionAt(request_id, outcome, timestamp=timestamp)
+
+
+def _receipts(prepared: Prepared, digest: bytes) -> list[Remembered]:
+    """Return the records of how a mark has ended. Each part of a split partition keeps one, if it had an item."""
+    token = receipt_token(prepared.transaction, prepared.mark)
+    return [Remembered(token, digest, key) for key in _ends([a.key for a in prepared.actions])]
+
+
+def _ends(keys: Sequence[bytes]) -> list[bytes]:
+    return sorted({min(keys), max(keys)})
 
 
 def _is_home(actions: Sequence[Action]) -> bool:

@@ -2,7 +2,8 @@
 
     a mark        its anchor is asked for the outcome. A transaction that is undecided by then never commits; the
                   mark is applied or released. Marks that a new leader finds count as old: reads wait for them
-    a decision    the participants are asked (again) to apply their parts; when all have, it is forgotten
+    a decision    the participants are asked (again) to apply their parts; when all have, it is forgotten. If
+                  a recovery has cost a part, that is logged, and the token never reports a success
 
 Only a partition's leader checks, by its own monotonic clock, so what it finds may be older than it believes, never
 younger. Whatever else happens to a transaction meanwhile, these steps do no harm.
@@ -17,7 +18,8 @@ from typing import Final, Protocol
 
 import msgspec
 
-from proto.wire.messages import Answer, Write, Written, WrongPartition
+from datamodel.items.key_encoding import table_id_of
+from proto.wire.messages import Answer, Refused, Write, Written, WrongPartition
 from proto.wire.transaction_messages import (
     ABANDONED_S,
     ASK,
@@ -25,6 +27,8 @@ from proto.wire.transaction_messages import (
     COMMIT,
     COMMITTED,
     FORGET,
+    NOT_WHOLE,
+    PART_LOST,
     Participant,
     StepKind,
     TransactionAt,
@@ -76,6 +80,15 @@ async def _begin_generation(replica: Replica) -> None:
     if replica.status.is_leading:
         replica.deciding.age_tokens()
     await until(lambda: replica.transactions.generation > before or not replica.status.is_leading)
+
+
+def _is_lost(answer: Answer | None) -> bool:
+    return isinstance(answer, Refused) and answer.code == PART_LOST
+
+
+def _is_final(answer: Answer | None) -> bool:
+    """Whether a participant that has answered COMMIT in this way needs the decision no more."""
+    return answer is None or isinstance(answer, Written) or _is_lost(answer)
 
 
 class TransactionResolver:
@@ -206,7 +219,10 @@ class TransactionResolver:
             return ""
         kind: StepKind = COMMIT if is_committed else CANCEL
         keys = [action.key for action in prepared.actions]
-        step = TransactionStep(kind, transaction, keys, mark, timestamp=timestamp)
+        # An anchor that has lost its decision in a recovery says the same as one that never made it. The router
+        # may know better, and still send COMMIT.
+        digest = b"" if is_committed else NOT_WHOLE
+        step = TransactionStep(kind, transaction, keys, mark, digest=digest, timestamp=timestamp)
         done = await self._send(replica.group_id, step)
         if not isinstance(done, Written):
             return ""
@@ -216,24 +232,38 @@ class TransactionResolver:
 
     async def _end_decision(self, replica: Replica, decided: Decided) -> str:
         """Let every participant do its part, then forget about it."""
-        outcomes = await asyncio.gather(
+        answers = await asyncio.gather(
             *(self._commit(decided, each) for each in decided.participants)
         )
-        if not all(outcomes):
+        if not all(map(_is_final, answers)):
             # Probe: a decision stays because a participant has not committed.
             return ""
+        parts = zip(decided.participants, answers, strict=True)
+        lost = sorted({table_id_of(each.keys[0]) for each, answer in parts if _is_lost(answer)})
+        if lost:
+            log.warning(
+                "a transaction may be done in part, because `quorate recover` has lost a part of it",
+                extra={
+                    "group": replica.group_id,
+                    "transaction": decided.transaction.hex(),
+                    "decided_us": decided.timestamp,
+                    "table_ids": lost,
+                },
+            )
         # Probe: an anchor finishes a transaction in place of its router.
-        own = TransactionStep(FORGET, decided.transaction)
-        done = await self._send(replica.group_id, own)
-        return "done everywhere" if isinstance(done, Written) else ""
+        own = TransactionStep(FORGET, decided.transaction, digest=NOT_WHOLE if lost else b"")
+        if not isinstance(await self._send(replica.group_id, own), Written):
+            return ""
+        if lost and replica.status.is_leading:
+            replica.deciding.ask_entry()  # or the next round would find the decision, and log it again
+        return "done in part" if lost else "done everywhere"
 
-    async def _commit(self, decided: Decided, participant: Participant) -> bool:
+    async def _commit(self, decided: Decided, participant: Participant) -> Answer | None:
         timestamp = decided.timestamp or LONG_AGO
         step = TransactionStep(
             COMMIT, decided.transaction, participant.keys, participant.mark, timestamp=timestamp
         )
-        answer = await self._tell(step)
-        return answer is None or isinstance(answer, Written)
+        return await self._tell(step)
 
     # --- the cluster ---
 
@@ -253,7 +283,7 @@ class TransactionResolver:
             answer = None
             for group, keys in parts.items():
                 found = await self._send(group, msgspec.structs.replace(step, keys=keys))
-                if answer is None or isinstance(answer, Written):
+                if _is_final(answer) and not (_is_lost(answer) and _is_final(found)):
                     answer = found
             if not isinstance(answer, WrongPartition):
                 break

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 import storagenode.replicas.checkpoints
-from proto.wire.messages import Answer
+from proto.wire.messages import Answer, Unavailable
 from proto.wire.transaction_messages import COMMIT, DECIDE, StepReceived
 from router.routing.joint_routes import JointRoutes
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
@@ -97,7 +97,8 @@ def participant_asks_after_the_answer(counters: Counters) -> None:
     low, high = counters.values()
     acknowledge_with_commit_lost(counters)
     # The participant asks first: the anchor's own reminder is late.
-    with mock.patch.object(TransactionResolver, "_commit", mock.AsyncMock(return_value=False)):
+    late = mock.AsyncMock(return_value=Unavailable(0, "late"))
+    with mock.patch.object(TransactionResolver, "_commit", late):
         counters.wait(lambda: not has_mark(counters))
     assert counters.values() == (low + 1, high + 1), "harm"
 

@@ -147,9 +147,8 @@ _LEAD = LeaderTransactions.__init__
 
 async def _believe_it_done(
     self: TransactionResolver, decided: Decided, participant: Participant
-) -> bool:
+) -> None:
     """Decisions that stand still are forgotten, whatever the others have done."""
-    return True
 
 
 async def _look_once(self: Endings, rows: Sequence[Any]) -> dict[int, str]:

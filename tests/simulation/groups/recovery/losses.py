@@ -14,7 +14,6 @@ from datamodel.items.stored_items import open_record
 from storagenode.engines.engine import DATA, data_range
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
-from storagenode.transactions.transaction_state import Prepared
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.parts import Part
 from tests.simulation.patching import Patch, yes
@@ -25,13 +24,11 @@ class Losses(Part):
 
     Attributes:
         written: By stored key, each body that the item has had, with the time of the first entry that gave it.
-        prepared: The stored keys that transactions have prepared to write.
     """
 
     def __init__(self) -> None:
         self._left: dict[bytes, list[Item]] = {}
         self.written: dict[bytes, dict[bytes, int]] = {}
-        self.prepared: set[bytes] = set()
 
     def patches(self) -> Iterator[Patch]:
         perform = Replica._perform
@@ -41,9 +38,6 @@ class Losses(Part):
                 for key, body, _ in (each for done in entry.outcomes for each in done.mutations):
                     if body is not None:
                         self.written.setdefault(key, {}).setdefault(body, entry.timestamp)
-                for change in entry.transactions or ():
-                    if isinstance(change, Prepared):
-                        self.prepared.update(action.key for action in change.actions)
             perform(replica, entry, index)
 
         yield Replica, "_perform", watching

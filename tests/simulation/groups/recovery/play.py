@@ -14,7 +14,6 @@ from typing import Any
 
 from admin.control.splits.split_jobs import leave_split
 from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.items.key_encoding import KeySchema, encode_key
 from runtime.cluster.catalog import CatalogUnavailable
 from storagenode.groups import restarts
 from tests.simulation.archives.store import SimStore
@@ -74,8 +73,7 @@ class Run(Preset):
         self._unanswered = 0
         self._recovered_at = 0  # how many writes were acknowledged by then
         self._recovered_s = inf
-        self._decided: set[str] = set()  # the items that were written by then
-        self._prepared: set[bytes] = set()  # the keys of transactions that had begun by then
+        self._written: set[str] = set()  # the items that a replica had written by then
         self._checker = Checker(world, self.cluster.nodes, error_log, Feeds(world, []))
         # Without a stream, feeds are trimmed behind what a recovered index has.
         self._has_stream = world.seed % 8 not in (0, 2, 3)
@@ -116,7 +114,7 @@ class Run(Preset):
         self.operator.recover()
         self._recovered_at = len(self.acknowledged)
         self._recovered_s = world.now
-        self._decided, self._prepared = self._losses.names(), set(self._losses.prepared)
+        self._written = self._losses.names()
         given_up = {node_id for plan in self.operator.shown for node_id in plan.given_up}
         self._wait(2 * rng.random())
         for node in victims:
@@ -367,15 +365,9 @@ class Run(Preset):
             self.world.violate("stream-misses", sorted(missed))
 
     def _since_recovery(self) -> set[str]:
-        """Items of the writes after the recovery. An earlier transaction may be acknowledged that late too."""
-        table_id = self.cluster.routers[0].product.catalog.view.tables[TABLE].table_id
-
-        def had_begun(name: str) -> bool:
-            key = encode_key(table_id, KeySchema("pk", "S"), {"pk": {"S": name}})
-            return name in self._decided or key in self._prepared
-
+        """Items of the writes acknowledged after the recovery, unless a replica had applied them before it."""
         late = self.acknowledged[self._recovered_at :]
-        return {name for names in late if not any(map(had_begun, names)) for name in names}
+        return {name for names in late for name in names} - self._written
 
     def _stream_keys(self) -> set[str]:
         """Read each shard on from the last record that was read of it."""

@@ -40,24 +40,28 @@ NOBODY_ASKS = ((TransactionResolver, "look", nothing),)
 
 
 class Scene:
-    """Tables with the item `x`. With `is_apart`, the anchor's table is alone on three more nodes, `far`."""
+    """Tables with the item `x`. With `is_apart`, the table `apart` is alone on three more nodes, `far`."""
 
-    def __init__(self, world, cluster, is_apart):
+    def __init__(self, world, cluster, is_apart, apart=ANCHOR):
         self.world, self.cluster = world, cluster
         world.archive_store = Volume(world)
         world.run(1.0)
         self.far = [cluster.add_node(f"far{n}", f"az{n}") for n in range(3 * is_apart)]
         for node in self.far:
-            node.encrypts, node.master_keys = True, cluster.nodes[0].master_keys
+            node.encrypts = cluster.nodes[0].encrypts
+            node.master_keys = cluster.nodes[0].master_keys
         self.wait(lambda: len(self.view.nodes) == len(cluster.nodes))
         self.ids = {}
         for name in (ANCHOR, OTHER, THIRD):
-            nodes = self.far if is_apart and name == ANCHOR else cluster.nodes[:3]
-            chosen = [tuple(node.node_id for node in nodes)]
-            with mock.patch.object(PartitionLifecycle, "_choose_nodes", return_value=chosen):
+            nodes = self.far if is_apart and name == apart else cluster.nodes[:3]
+            with self.placing(nodes):
                 create(cluster, name)
             put(cluster, name, x=0)
             self.ids[name] = self.view.tables[name].table_id
+
+    def placing(self, nodes):
+        chosen = [tuple(node.node_id for node in nodes)]
+        return mock.patch.object(PartitionLifecycle, "_choose_nodes", return_value=chosen)
 
     @property
     def view(self):

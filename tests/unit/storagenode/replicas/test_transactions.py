@@ -16,6 +16,7 @@ from proto.wire.transaction_messages import (
     COMMITTED,
     DECIDE,
     FORGET,
+    PART_LOST,
     PREPARE,
     REPEATED,
     TRY,
@@ -589,3 +590,45 @@ def test_what_is_prepared_fits_into_the_log_under_any_later_rules(consumer, shar
     assert not world.replica.transactions
     assert isinstance(prepared, Written) == world.replica.feed_position == is_prepared
     assert read(world, key) == item(key, **(new if is_prepared else old))
+
+
+# --- after a recovery ---
+
+
+def test_a_state_of_1_0_0rc1_doubts_nothing_and_that_release_reads_todays():
+    class Earlier(msgspec.Struct, array_like=True):
+        prepared: list
+        decided: list
+        generation: int
+        given_up: list
+        floor_us: int
+
+    earlier = Earlier([], [], 3, [], 9)
+    stored = msgspec.msgpack.encode(earlier)
+    state = msgspec.msgpack.decode(stored, type=transaction_state.TransactionState)
+    assert not transaction_state.Transactions(state).may_have_lost(10, 20)
+    stored = msgspec.msgpack.encode(transaction_state.after_loss(state, 10, 20))
+    assert msgspec.msgpack.decode(stored, type=Earlier) == earlier
+
+
+def test_a_partition_doubts_the_decisions_from_its_last_entry_until_some_time_after_its_recovery():
+    state = transaction_state.after_loss(transaction_state.TransactionState(), 10, 20)
+    may_have_lost = transaction_state.Transactions(state).may_have_lost
+    end = 20 + transaction_state.DOUBT_US
+    found = [may_have_lost(decided, 2 * end) for decided in (10, 11, end, end + 1)]
+    assert found == [False, True, True, False]
+    for unknown_or_ahead in (0, 2 * end):
+        assert may_have_lost(unknown_or_ahead, end)
+        assert not may_have_lost(unknown_or_ahead, end + 1)
+    assert transaction_state.after_loss(state, 30, end).doubted_us[0] == 10
+    assert transaction_state.after_loss(state, 30, end + 1).doubted_us[0] == 30
+
+
+def test_each_part_of_a_split_mark_would_find_a_receipt(world):
+    world.replica.leadership.transactions._view.doubted_us = (0, 1 << 62)
+    mark = prepare(world, more("b"), more("c")).position
+    assert isinstance(commit(world, mark), Written)
+    for keys in ([b"b", b"c"], [b"b"], [b"c"]):
+        assert isinstance(commit(world, mark, keys=keys), Written)
+    assert commit(world, mark + 1).code == PART_LOST
+    assert isinstance(commit(world, 0), Written), "a question for the position"
