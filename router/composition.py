@@ -113,6 +113,7 @@ class Router:
         services: What its handlers use.
         slow_log: Its slow requests.
         dispatch: Executes a request.
+        refuse_waiting: Throttles all requests that wait, because the router stops.
         follow_stream: Follows a stream: its ARN, where to start, where to go on.
         add_region_service: Adds the service for other regions to a gRPC server.
     """
@@ -222,6 +223,7 @@ class Router:
             ),
         )
         self.dispatch: Dispatch = dispatcher.dispatch
+        self.refuse_waiting = dispatcher.refuse_waiting
         if platform.tracer is not None:
             from router.tracing.sampling import sampling
 

@@ -80,16 +80,10 @@ from runtime.objects.store import ObjectStore
 from runtime.process import channels
 from runtime.process.admin_line import AdminLine
 from runtime.settings.listeners import DaxOptions
+from runtime.time_bounds import DEADLINE_S, REQUEST_TIMEOUT_S, WAIT_S_MAX
 
 log = logging.getLogger(__name__)
 
-# The time from the arrival of a request to its answer at the latest, with all its waits in the router, unless its
-# client names a shorter one. It is below the read timeout of SDKs, so that they receive "try again", not nothing.
-DEADLINE_S = 29.0
-# The part of that time in which storage nodes may be asked. It is longer than an election takes.
-REQUEST_TIMEOUT_S = 5.0
-# How long a large request waits for memory budget.
-BUDGET_WAIT_S = 15.0
 # Under `report`, each caller's refusal is logged once in this interval, and their total number is limited too.
 REPORT_INTERVAL_S = 60.0
 REPORTS_MAX = 100
@@ -591,12 +585,13 @@ class Call:
             elif has_room:
                 self._budget = budget
                 self._budget_bytes += size
-                self.resume()
+                if not budget.is_stopping:  # then nothing waits, and no more time is left
+                    self.resume()
                 self.guard(lambda _: run())(None)
             else:
                 self.fail(OverloadError())
 
-        until = min(self.services.now() + BUDGET_WAIT_S, self.waits_until)
+        until = min(self.services.now() + WAIT_S_MAX, self.waits_until)
         budget.wait(size, until, self.timed(Cause.MEMORY, go_on))
 
     # --- the cluster ---

@@ -45,6 +45,7 @@ from router.services.table import DYNAMODB, AwsService, service_of
 from router.turns import Late, Turns
 from runtime.cluster.catalog import CatalogUnavailable, WriteOutcomeUnknown
 from runtime.cluster.timeline import Cause, waiting
+from runtime.time_bounds import REQUEST_TIMEOUT_S
 
 log = logging.getLogger(__name__)
 
@@ -98,6 +99,8 @@ class Dispatcher:
         """
         self._services = services
         self._access = services.access
+        self._admission = admission
+        self._stops_at: float | None = None
         self._operations = {
             name: _Operation(
                 name,
@@ -133,6 +136,10 @@ class Dispatcher:
                 "request",
                 extra={"operation": operation, "request_id": context.request_id.decode()},
             )
+        if self._stops_at is not None:
+            left_s = max(self._stops_at - self._services.now(), 0.0)
+            if context.time_remaining_s is None or left_s < context.time_remaining_s:
+                context.time_remaining_s = left_s
         known = self._operations.get(operation)
         if known is None:
             self._dispatch_elsewhere(operation, body, context, reply)
@@ -164,6 +171,17 @@ class Dispatcher:
             self.dispatch(operation, body, context, reply)
         finally:
             self._services = usual
+
+    def refuse_waiting(self) -> None:
+        """Begin the router's stop: throttle each request that waits for its turn or for memory, now or later.
+
+        Requests that need not wait are still executed, but their time ends with that of those in flight now.
+        """
+        services = self._services
+        self._stops_at = services.now() + REQUEST_TIMEOUT_S
+        for waits in (self._admission, self._turns, services.answers, services.writes):
+            if waits is not None:
+                waits.refuse_waiting()
 
     def _check_arrived(self) -> None:
         """Take the requests of one turn of the loop through each stage together.

@@ -17,7 +17,6 @@ from itertools import count
 
 from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from router.composition import Options, Router
-from router.context import REQUEST_TIMEOUT_S
 from router.dispatch import LARGE_BODIES_BYTES_MAX
 from router.transports.endpoints import Backend, Endpoints
 from router.transports.http_server import HttpServer
@@ -47,11 +46,10 @@ from runtime.settings.listeners import client_listens, dax_options_of
 from runtime.settings.protections import check_arguments, check_clients_tls, check_regions_tls
 from runtime.settings.setting import ROUTER, options_from
 from runtime.settings.stretch import StretchOptions
+from runtime.time_bounds import STOP_GRACE_S
 
 log = logging.getLogger(__name__)
 
-# How long requests in flight may take after SIGTERM: all the time that any request has.
-STOP_GRACE_S = REQUEST_TIMEOUT_S + 1.0
 # A router that shares its port gets its part of the clients from the moment it listens. It listens once it knows
 # the catalog, or after this timeout, so that clients get an answer even if the catalog is unavailable.
 START_WAIT_S = 5.0
@@ -210,7 +208,7 @@ async def _serve(flags: argparse.Namespace) -> None:
 
     await stop.wait()
     log.info("router stops")
-    await endpoints.stop(STOP_GRACE_S)
+    await endpoints.stop(STOP_GRACE_S, router.refuse_waiting)
     observed.close()
     await router.stop()
     lifetime.finish()

@@ -19,7 +19,7 @@ HALF_CLOSED_S: Final = 1.0
 
 
 class Late(Exception):
-    """The work was not done in time, or its client has left."""
+    """The work was not done in time, its client has left, or the router stops."""
 
 
 class Turns:
@@ -32,10 +32,15 @@ class Turns:
             now: Monotonic seconds, the clock of deadlines.
         """
         self._now = now
+        self._is_stopping = False
         self._number = count()
         self._waiting: list[
             tuple[int, int, float, Generator[None, None, Any], asyncio.Future[Any]]
         ] = []
+
+    def refuse_waiting(self) -> None:
+        """End all work with `Late` at its next step, also that which is still to come."""
+        self._is_stopping = True
 
     async def run(
         self,
@@ -89,7 +94,7 @@ class Turns:
     def _step(self, loop: asyncio.AbstractEventLoop) -> None:
         _, _, deadline, work, done = self._waiting[0]
         try:
-            if done.cancelled() or self._now() > deadline:
+            if done.cancelled() or self._is_stopping or self._now() > deadline:
                 raise Late
             next(work)
         except StopIteration as end:

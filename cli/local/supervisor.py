@@ -58,6 +58,7 @@ from runtime.process.logging_setup import print_whole
 from runtime.settings.encryption import ENCRYPTION, OFF
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
 from runtime.settings.tls import CLUSTER_TLS
+from runtime.time_bounds import STOP_S
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +68,6 @@ LIVED_S = 30.0
 # Maximum consecutive deaths of one process, or kills for lack of memory, before a cluster that never was ready
 # gives up.
 START_ATTEMPTS_MAX = 5
-STOP_TIMEOUT_S = 15.0
 COPIES_WAIT_S = 3.0
 READY_POLL_S = 0.1
 READY_REPORT_S = 10.0
@@ -275,7 +275,7 @@ class Supervisor:
     async def _stop_all(self) -> None:
         for role in STOP_ORDER:
             group = [process for process in self._processes if process.entry.role == role]
-            await asyncio.gather(*(process.stop(STOP_TIMEOUT_S) for process in group))
+            await asyncio.gather(*(process.stop(STOP_S) for process in group))
 
     def _publish(self) -> None:
         """Write the cluster's file. If that fails it is retried later, and supervision goes on."""

@@ -65,7 +65,11 @@ class _Waiting(NamedTuple):
 
 
 class ByteBudget:
-    """A budget of bytes, which requests reserve and release."""
+    """A budget of bytes, which requests reserve and release.
+
+    Attributes:
+        is_stopping: Whether `refuse_waiting` was called.
+    """
 
     def __init__(self, now: Callable[[], float], call_later: CallLater, bytes_max: int) -> None:
         """Create a budget with nothing reserved.
@@ -75,6 +79,7 @@ class ByteBudget:
             call_later: Schedules a function after a delay in seconds.
             bytes_max: The size of the budget. A larger request is granted when nothing else is reserved.
         """
+        self.is_stopping = False
         self._now = now
         self._call_later = call_later
         self._bytes_max = bytes_max
@@ -117,9 +122,19 @@ class ByteBudget:
             self._taken += size
             go_on(True)
             return
+        if self.is_stopping:
+            go_on(False)
+            return
         self._number += 1
         heappush(self._waiting, _Waiting(size.bit_length(), self._number, size, until, go_on))
         self._look_after(POLL_S)
+
+    def refuse_waiting(self) -> None:
+        """End all waits as if their time were up, and let none begin."""
+        self.is_stopping = True
+        waiting, self._waiting = self._waiting, []
+        for each in waiting:
+            each.go_on(False)
 
     def leave(self, size: int) -> None:
         """Release reserved bytes."""

@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol
 
 from datamodel.errors import DynamoDBError, OverloadError
 from router.admission.answer_budget import AnswerBudget, CallLater
-from router.admission.queues import WAIT_S_MAX, Queue, Waiting
+from router.admission.queues import Queue, Waiting
 from router.admission.refusals import Refusals
 from router.admission.targets import partition_of, table_references
 from router.admission.windows import TARGET_S, Window
@@ -26,6 +26,7 @@ from router.request_context import RequestContext
 from router.routing.partition_map import PartitionMap, TableEntry
 from runtime.cluster.timeline import Cause, Timeline, Wait
 from runtime.history.tallies import Involved, Tally
+from runtime.time_bounds import WAIT_S_MAX
 
 INITIAL_WINDOWS: Final = {
     **dict.fromkeys(("GetItem", "PutItem", "UpdateItem", "DeleteItem"), 64),
@@ -164,7 +165,7 @@ class Admission:
         self._backlogged: dict[Flow, None] = {}
         self._woken: dict[Flow, None] = {}
         self._refusals = Refusals(now, call_later)
-        self._is_ticking = False
+        self._is_ticking = self._is_stopping = False
         self._queued = self._queued_bytes = self._kept_bytes = 0
         self._delay_s = 0.0
         metrics.watch_admission(lambda: self._queued, lambda: self._delay_s)
@@ -192,6 +193,9 @@ class Admission:
         self._queued += 1
         self._queued_bytes += size
         self._backlogged[flow] = None
+        if self._is_stopping:
+            self._evict(flow)
+            return
         if not self._is_ticking:
             self._is_ticking = True
             self._call_later(TICK_S, self._tick)
@@ -199,6 +203,14 @@ class Admission:
             self._evict(max(self._backlogged, key=lambda each: each.queued_bytes))
         if self._queued > REQUESTS_MAX:
             self._evict(max(self._backlogged, key=lambda each: each.queue.length))
+
+    def refuse_waiting(self) -> None:
+        """Refuse all calls that wait, and from now on each that would have to. Their clients are told at once."""
+        self._is_stopping = True
+        self._refusals.stop_holding()
+        for flow in list(self._backlogged):
+            while flow.queue.length:
+                self._evict(flow)
 
     # --- flows ---
 

@@ -18,8 +18,8 @@ from itertools import islice
 from math import inf, sqrt
 from typing import Final, Generic, TypeVar
 
-WAIT_S_MAX: Final = 15.0
-"""The longest wait. With the execution it stays under the 30 s that the least patient SDK waits by default."""
+from runtime.time_bounds import WAIT_S_MAX
+
 SHEDDING_WAIT_S: Final = 0.4
 """The longest wait while a queue sheds. A refusal at once would only bring the client's next attempt sooner."""
 STANDING_S: Final = 2.0

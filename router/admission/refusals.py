@@ -24,6 +24,7 @@ class Refusals:
     def __init__(self, now: Callable[[], float], call_later: CallLater) -> None:
         self.admitted = 0
         self._now = now
+        self._held_max = HELD_MAX
         self._held: deque[tuple[RequestContext, float, Callable[[], None]]] = deque()
         self._pacer = Pacer(
             now, call_later, BURST, lambda: self.admitted * PER_ADMITTED, self._send
@@ -31,11 +32,17 @@ class Refusals:
 
     def add(self, context: RequestContext, until: float, send: Callable[[], None]) -> None:
         """Call `send` when the loop can afford it, or else once `until` has passed for it and all earlier ones."""
-        is_due = self._now() >= until or len(self._held) >= HELD_MAX or context.has_left()
+        is_due = self._now() >= until or len(self._held) >= self._held_max or context.has_left()
         if is_due or self._pacer.take():
             send()
         else:
             self._held.append((context, until, send))
+
+    def stop_holding(self) -> None:
+        """Send all refusals that are held, and each further one at once."""
+        self._held_max = 0
+        while self._held:
+            self._held.pop()[2]()
 
     def _send(self) -> None:
         held = self._held

@@ -184,13 +184,17 @@ class Endpoints:
             )
             await self._dax.serve(parse_listen(flags.http_listen)[0])
 
-    async def stop(self, grace_s: float) -> None:
-        """Stop listening, and give requests in flight `grace_s` seconds to finish."""
-        await asyncio.gather(
+    async def stop(self, grace_s: float, refuse_waiting: Callable[[], None] = lambda: None) -> None:
+        """Stop listening, call `refuse_waiting`, and give requests in flight `grace_s` seconds to finish."""
+        stopping = asyncio.gather(
             self.http.stop(grace_s),
             *(server.stop(grace_s) for server in self._servers),
             *([self._dax.stop(grace_s)] if self._dax else ()),
         )
+        # The servers begin first. Each refusal then ends its connection, and the retry goes to another router.
+        await asyncio.sleep(0)
+        refuse_waiting()
+        await stopping
 
 
 def _with_port(address: str, port: int) -> str:

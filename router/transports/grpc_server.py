@@ -1,5 +1,6 @@
 """The gRPC endpoint: `quorate.v1.DynamoDB` (`grpc_calls/`), server reflection and the standard health service."""
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -29,6 +30,8 @@ log = logging.getLogger(__name__)
 SERVICE_NAME: Final = SERVICE.full_name
 SINGLE_CALLS_MAX: Final = CLIENT_CALLS_MAX * 7 // 8
 """Further single calls are throttled. gRPC's own limit gives no `ErrorDetail`, and refuses health checks too."""
+INTAKE_SHARE: Final = 1 / 3
+"""The share of its grace for which a stopping server still takes calls, unless they cease earlier."""
 
 _Status = grpc.StatusCode
 
@@ -43,17 +46,26 @@ class GrpcServer:
         port: The port that it listens on.
     """
 
-    def __init__(self, server: Any, port: GrpcPort, health: Health) -> None:
+    def __init__(
+        self, server: Any, port: GrpcPort, health: Health, batches: CallBatches | None
+    ) -> None:
         self._server = server
+        self._batches = batches
         self._health = health
         self._port = port
         self.port = port.number
 
     async def stop(self, grace_s: float | None = None) -> None:
-        """Take no new calls; end those that still run after `grace_s` seconds (at once without it)."""
+        """Stop taking calls; end those that still run after `grace_s` seconds (at once without it)."""
         self._health.is_stopping = (
             True  # or watching clients would keep the server up for the whole grace period
         )
+        if grace_s and self._batches is not None:
+            # grpcio's stop cancels the calls that it has received but not yet handed over.
+            now = asyncio.get_running_loop().time
+            until = now() + grace_s
+            await self._batches.wait_until_quiet(grace_s * INTAKE_SHARE)
+            grace_s = max(until - now(), 0.0)
         await self._port.stop(grace_s)
 
     async def wait_for_termination(self) -> None:
@@ -122,7 +134,7 @@ async def serve_grpc(
     _add_reflection(
         server, (SERVICE_NAME, health_name, reflection.SERVICE_NAME, *add_services(server))
     )
-    return await _start(server, address, health, bind)
+    return await _start(server, address, health, bind, batches)
 
 
 async def serve_regions(
@@ -137,11 +149,13 @@ async def serve_regions(
     return await _start(server, address, Health(SERVICE_NAME, readiness), bind)
 
 
-async def _start(server: Any, address: str, health: Health, bind: BindGrpc) -> GrpcServer:
+async def _start(
+    server: Any, address: str, health: Health, bind: BindGrpc, batches: CallBatches | None = None
+) -> GrpcServer:
     health_pb2_grpc.add_HealthServicer_to_server(health, server)
     port = bind(server, address)
     await port.start()
-    return GrpcServer(server, port, health)
+    return GrpcServer(server, port, health, batches)
 
 
 def _handler(

@@ -28,7 +28,6 @@ import httptools
 
 from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from datamodel.protocols.aws_json import JSON_1_0, JSON_1_1
-from router.context import BUDGET_WAIT_S, DEADLINE_S
 from router.transports.encoded_requests import dispatch_compressed, dispatch_without_target
 from router.transports.http_context import DIRECT, REPEATS_MAX, Origin, Peer, peer_of
 from router.transports.http_exchange import Exchange
@@ -51,6 +50,7 @@ from router.transports.shedding import (
     is_abandoned,
 )
 from runtime.process.web_pages import is_private_host
+from runtime.time_bounds import DEADLINE_S, WAIT_S_MAX
 
 log = logging.getLogger(__name__)
 
@@ -382,7 +382,7 @@ class Connection(asyncio.BufferedProtocol):
             else:
                 self._shed_body()
 
-        server_state.bodies.wait(size, asked_at + BUDGET_WAIT_S, go_on)
+        server_state.bodies.wait(size, asked_at + WAIT_S_MAX, go_on)
         self._balance()
 
     def _shed_body(self) -> None:

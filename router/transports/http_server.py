@@ -122,9 +122,10 @@ class HttpServer:
         """Listen no more, let requests in flight finish for at most `grace_s`, then close everything.
 
         Every reply from now on says that its connection ends. Connections that the kernel has accepted but we have
-        not are served too: closing the socket would reset them.
+        not are served too: closing the socket would reset them. Bodies that wait for memory are throttled.
         """
         self._server_state.is_draining = True
+        self._server_state.bodies.refuse_waiting()
         while self._listeners:
             await self._listeners.pop().close()
         idle_s = min(IDLE_GRACE_S, grace_s)

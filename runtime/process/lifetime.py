@@ -4,14 +4,12 @@ import asyncio
 import logging
 import os
 import sys
-from typing import Final, NoReturn
+from typing import NoReturn
 
 from runtime import system
+from runtime.time_bounds import STOP_S
 
 log = logging.getLogger(__name__)
-
-RESTART_GRACE_S: Final = 15.0
-"""How long a process that is to start again may take to stop in order. It exceeds the time of any request."""
 
 
 class Lifetime:
@@ -36,7 +34,7 @@ class Lifetime:
         if not self.stop.is_set():
             self.restarts = True
             self.stop.set()
-            asyncio.get_running_loop().call_later(RESTART_GRACE_S, self.finish)
+            asyncio.get_running_loop().call_later(STOP_S, self.finish)
 
     def finish(self) -> None:
         """Start again now, if that was asked for."""

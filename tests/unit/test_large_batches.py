@@ -3,8 +3,8 @@
 import pytest
 
 from proto.wire.messages import Unavailable
-from router.context import REQUEST_TIMEOUT_S
 from router.operations import batch_write_item
+from runtime.time_bounds import REQUEST_TIMEOUT_S
 from tests.unit.router.harness import Harness, table
 
 PUTS = [

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from runtime.time_bounds import STOP_S
 from tests.cluster.harness import ROOT, LocalCluster, wait_until
 from tests.upgrade.load import Customer
 from tests.upgrade.releases import python_of
 
 ORDER = ("storagenode", "admin", "router")
-STOP_S = 15
 """What the docs tell operators to give a process after SIGTERM."""
 STEP_S = 180
 

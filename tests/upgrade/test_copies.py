@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from runtime.time_bounds import STOP_S
 from tests.cluster.harness import (
     LocalCluster,
     are_together,
@@ -19,7 +20,7 @@ from tests.cluster.harness import (
 )
 from tests.upgrade.load import create_table, numbers
 from tests.upgrade.releases import PREVIOUS, check_out
-from tests.upgrade.rolling import STEP_S, STOP_S, UpgradedCluster
+from tests.upgrade.rolling import STEP_S, UpgradedCluster
 
 RECEIVED = "quorate_storagenode_snapshot_received_bytes_total"
 ITEMS, ITEM_BYTES = 600, 10_000

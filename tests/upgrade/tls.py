@@ -24,11 +24,12 @@ from cli.main import main as command
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from quorate.client import tls_credentials
 from runtime.process import channels
+from runtime.time_bounds import STOP_S
 from tests.cluster.harness import data_directory, http_get, is_whole, node_id, scrub, wait_until
 from tests.cluster.operators import quorate
 from tests.upgrade.load import Customer, check, create_table, create_tables
 from tests.upgrade.releases import OLDEST, check_out
-from tests.upgrade.rolling import ORDER, STEP_S, STOP_S, UpgradedCluster, raise_failure, serve
+from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
 
 CLIENTS = 2
 ROUNDS = 5

@@ -24,13 +24,14 @@ from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions, st
 from datamodel.catalog.strong_tables.replacing import with_region_replaced
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
+from runtime.time_bounds import DEADLINE_S
 
 ATTEMPTS_MAX: Final = 10
 """Attempts to write one row. The two other regions write to a table's row a few times each."""
-LAST_WRITES_S: Final = 35.0
+LAST_WRITES_S: Final = DEADLINE_S + 6.0
 """How long the old region's streams and destinations go on recording after the setting has changed.
 
-In this time its routers hear of the change, and the requests that they had begun reach their deadline of 29 s.
+In this time its routers hear of the change, and the requests that they had begun reach their deadline.
 """
 
 

@@ -21,7 +21,7 @@ from datamodel.errors import (
 from datamodel.items.key_encoding import KeySchema
 from datamodel.metrics.series import CLUSTER, Series, series_of
 from router.access.authorisation import decide, is_checked, require
-from router.context import DEADLINE_S, Dispatch
+from router.context import Dispatch
 from router.routing.partition_map import TableEntry
 from router.services.table import DAX
 from router.tables.lookup import find_table, known_table
@@ -30,6 +30,7 @@ from router.transports.dax.key_schemas import stale_schema
 from router.transports.dax.node import Node
 from router.transports.shedding import count_shed
 from router.transports.translating import in_thread
+from runtime.time_bounds import DEADLINE_S
 
 Members: TypeAlias = dict[str, Any]
 _Result = TypeVar("_Result")

@@ -37,6 +37,7 @@ from router.transports.dax.context import Client, DaxContext
 from router.transports.dax.node import Node
 from router.transports.shedding import ABANDONED_AFTER_S, is_abandoned
 from runtime.cluster.catalog import CatalogUnavailable
+from runtime.time_bounds import DEADLINE_S
 
 log = logging.getLogger(__name__)
 
@@ -50,7 +51,7 @@ HELD_BYTES_MAX: Final = 128 << 20
 
 It has room for eight requests of the largest size. Beyond it, requests are throttled, and large ones are not kept.
 """
-TIMEOUT_S: Final = 30.0
+TIMEOUT_S: Final = DEADLINE_S + 1.0
 """How long a greeting, or a request with its answer, may take.
 
 A client that stalls then loses its connection, and the memory that it holds is freed.
@@ -136,14 +137,17 @@ class Connection:
         self._trusted_until = -inf  # when `is_abandoned` is asked again
 
     async def serve(self) -> None:
-        """Serve until the client leaves. Raises `Malformed`, `EOFError` or `OSError`."""
+        """Serve until the client leaves, or has had an answer from a router that stops.
+
+        Raises `Malformed`, `EOFError` or `OSError`.
+        """
         shared = self._shared
         if await self._read(1, len(MAGIC) + 1) != [MAGIC]:
             raise Malformed("no DAX client, or one that uses TLS where the router does not")
         await self._read(GREETING_VALUES - 1)
         self._client.is_secure = self.writer.get_extra_info("ssl_object") is not None
         try:
-            while not shared.is_draining:
+            while True:
                 method = await self._read_method()
                 self.deadline, self.is_idle = shared.time + TIMEOUT_S, False
                 if answer := await self._answer(method):
@@ -155,6 +159,8 @@ class Connection:
                     if self.is_surplus:
                         return
                     self.deadline, self.is_idle = shared.time + IDLE_TIMEOUT_S, True
+                if shared.is_draining and method.name != "Authorize":  # its request follows
+                    return
                 # A client that sends requests without waiting for answers must not keep the event loop to itself.
                 if self._buffer:
                     await asyncio.sleep(0)

@@ -11,7 +11,7 @@ from proto.wire.link import Wrap
 from router.context import Dispatch, Services
 from router.transports.dax.connection import SMALL_BYTES, Connection, Shared
 from router.transports.dax.node import Node
-from router.transports.http_server import SWEEP_INTERVAL_S
+from router.transports.http_server import IDLE_GRACE_S, SWEEP_INTERVAL_S
 from router.transports.listeners import Listener, listen, new_accept_queue
 from router.transports.proxies import Proxies
 from router.transports.shedding import SURPLUS_CONNECTIONS_MAX
@@ -121,14 +121,20 @@ class DaxServer:
             await self._listeners.pop().close()
         while self._without_header:
             self._without_header.pop().abort()
+        # A busy router has not yet read all requests that were sent. Their connections still look idle.
+        idle_s = min(IDLE_GRACE_S, grace_s)
+        await self._wait_empty(idle_s)
         # Otherwise an idle connection could begin a request, which the end of the wait would cut off.
         for connection in self._connections:
             if connection.is_idle:
                 connection.writer.close()
-        if self._connections:
-            await asyncio.wait(self._connections.values(), timeout=grace_s)
+        await self._wait_empty(grace_s - idle_s)
         tasks = [self._current_node().task, *self._connections.values()]
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
         await self._node.peers.leave()
+
+    async def _wait_empty(self, timeout_s: float) -> None:
+        if self._connections:
+            await asyncio.wait(self._connections.values(), timeout=timeout_s)

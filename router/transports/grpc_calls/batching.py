@@ -22,6 +22,9 @@ FAILURE_CREDITS: Final = 5
 CREDITS_MAX: Final = 4 * FAILURE_CREDITS
 TRIAL_INTERVAL_CALLS: Final = 500
 """How many calls must overlap with others until the next trial. So a lone client never waits."""
+QUIET_S: Final = 0.03
+QUIET_LOOKS: Final = 3
+"""No call queues once so many looks, `QUIET_S` apart, have found no new one. A single look may span one turn."""
 
 
 class CallBatches:
@@ -30,7 +33,7 @@ class CallBatches:
     def __init__(self, cpu_time: Callable[[], float]) -> None:
         """Create it on the loop. `cpu_time` returns the seconds that this process has computed."""
         self._loop, self._cpu_time = asyncio.get_running_loop(), cpu_time
-        self._running = 0
+        self._running = self._arrived = 0
         self._waiting: list[asyncio.Future[None]] = []
         self._opened_at = self._opened_at_cpu = 0.0
         self._credits = 0
@@ -41,7 +44,16 @@ class CallBatches:
         """The calls that have begun and not ended."""
         return self._running
 
+    async def wait_until_quiet(self, timeout_s: float) -> None:
+        """Return when grpcio seems to have handed over all calls that queue, or after `timeout_s`."""
+        until, quiet_looks = self._loop.time() + timeout_s, 0
+        while quiet_looks < QUIET_LOOKS and self._loop.time() < until:
+            arrived = self._arrived
+            await asyncio.sleep(QUIET_S)
+            quiet_looks = quiet_looks + 1 if self._arrived == arrived else 0
+
     async def __aenter__(self) -> None:
+        self._arrived += 1
         if self._credits or not self._calls_until_trial:
             await self._join()
         elif self._running:

@@ -1,18 +1,27 @@
 """A real router's start, and its stop beside HTTP and DAX clients that use TLS and the PROXY protocol."""
 
+import json
 import os
 import signal
 import socket
 import ssl
 import subprocess
 import sys
-from contextlib import ExitStack
+from collections import Counter
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
 import boto3
+import grpc
 import pytest
 
 from datamodel.dax.cbor import decode_all, encode
+from datamodel.protocols.aws_json import JSON_1_0
+from proto import dynamodb_pb2 as pb
+from proto.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.client import error_detail
+from runtime.time_bounds import STOP_S
 from tests.cluster.harness import CREDENTIALS, http_get, is_alive, running_cluster, wait_until
 from tests.cluster.operating.test_tls import certs  # noqa: F401
 from tests.conformance.tables import create_request
@@ -85,6 +94,72 @@ def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped)
         busy.close()
         wait_until(lambda: not is_alive(pid), 30, "the router has ended")
         assert [each.recv(1) for each in silent] == [b"", b""]
+    assert "Traceback" not in cluster.log_path.read_text(errors="replace")
+
+
+THROTTLED = "ThrottlingException"
+
+
+def scan_over_http(stack, cluster):
+    """Send a slow Scan. The result is a function that waits for its outcome."""
+    connection = HTTPConnection(urlsplit(cluster.http).netloc, timeout=30)
+    stack.callback(connection.close)
+    scan = {"TableName": "items", "FilterExpression": "attribute_exists(absent)"}
+    headers = {"X-Amz-Target": "DynamoDB_20120810.Scan", "Content-Type": JSON_1_0.decode()}
+    connection.request("POST", "/", json.dumps(scan), headers)
+
+    def outcome():
+        answer = connection.getresponse()
+        code = json.load(answer).get("__type", "#ok").partition("#")[2]
+        assert code == "ok" or answer.will_close, "its retry must go to another router"
+        return code
+
+    return outcome
+
+
+def scan_over_grpc(stub):
+    scan = pb.ScanRequest(table_name="items", filter_expression="attribute_exists(absent)")
+    call = stub.Scan.future(scan, timeout=60)
+
+    def outcome():
+        if (error := call.exception()) is None:
+            return "ok"
+        detail = error_detail(error)
+        return detail.code if detail else f"cut off: {error.code()}, {error.details()}"
+
+    return outcome
+
+
+def scan_over_dax(stack, port):
+    client = stack.enter_context(closing(BareClient(port)))
+    client._send("Scan", b"items", None)
+    return lambda: "ok" if client._read(1) == [[]] else client._read(2)[1][1]
+
+
+def test_each_call_in_the_queue_of_a_stopping_router_gets_an_answer(tmp_path):
+    (dax_port,) = free_ports(1)
+    with (
+        running_cluster(tmp_path, f"--dax-ports={dax_port}", "--no-restart") as cluster,
+        ExitStack() as stack,
+    ):
+        sdk = cluster.client()
+        sdk.create_table(**create_request("items", "S"))
+        sdk.get_waiter("table_exists").wait(TableName="items", WaiterConfig={"Delay": 1})
+        create_cluster(boto3.client("dax", endpoint_url=cluster.http, **CREDENTIALS))
+        with cluster.resource().Table("items").batch_writer() as batch:
+            for number in range(12_000):
+                batch.put_item({"pk": str(number), "v": number})
+        assert stack.enter_context(closing(BareClient(dax_port))).get("absent") is None
+        stub = DynamoDBStub(stack.enter_context(grpc.insecure_channel(cluster.grpc)))
+        stub.ListTables(pb.ListTablesRequest(), timeout=30)  # this connects
+
+        calls = [[scan_over_http(stack, cluster) for _ in range(400)]]
+        calls.append([scan_over_grpc(stub) for _ in range(100)])
+        calls.append([scan_over_dax(stack, dax_port) for _ in range(100)])
+        cluster.terminate("router-0", STOP_S)
+
+        for outcomes in (Counter(outcome() for outcome in each) for each in calls):
+            assert outcomes.keys() - {"ok"} == {THROTTLED}, outcomes
     assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 

@@ -10,11 +10,11 @@ from datamodel.dax.answers import SUCCESS
 from datamodel.dax.cbor import decode_all, encode
 from datamodel.dax.methods import MAGIC, METHODS
 from proto.wire.link import unwrapped
-from router.context import DEADLINE_S
 from router.transports import shedding
 from router.transports.dax import call, connection, server
 from router.transports.proxies import NO_PROXIES
 from runtime.process.waiting import until
+from runtime.time_bounds import DEADLINE_S
 from tests.local.database import HERE, on_loop, started
 from tests.support.dax import CLUSTER, first_of_free_ports
 

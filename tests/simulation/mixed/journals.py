@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from router.context import REQUEST_TIMEOUT_S
+from runtime.time_bounds import REQUEST_TIMEOUT_S
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.world import World

@@ -10,10 +10,11 @@ from hypothesis import strategies as st
 
 from datamodel.api.shapes import IMPLEMENTED_OPERATIONS
 from datamodel.errors import ResourceInUseError
-from router.context import REQUEST_TIMEOUT_S, Call, RequestContext
+from router.context import Call, RequestContext
 from router.dispatch import Dispatcher
 from router.operations.handlers import HANDLERS
 from runtime.cluster.catalog import CatalogUnavailable, WriteOutcomeUnknown
+from runtime.time_bounds import REQUEST_TIMEOUT_S
 from tests.unit.router.harness import Harness
 
 SERIALIZATION = {"__type": "com.amazon.coral.service#SerializationException"}

@@ -95,7 +95,7 @@ class Up:
         launcher.write_text(
             "import sys\nfrom cli import main as cli\nfrom cli.local import local_cluster, supervisor\n"
             f"local_cluster.default_start = lambda: [sys.executable, {str(stand_in)!r}]\n"
-            "supervisor.STOP_TIMEOUT_S = 1.0\nsupervisor.RESTART_BACKOFF_S = (0.05, 0.1)\n"
+            "supervisor.STOP_S = 1.0\nsupervisor.RESTART_BACKOFF_S = (0.05, 0.1)\n"
             "from cli.local.memory import MemoryWatch\nfrom pathlib import Path\n"
             f"supervisor.MemoryWatch = lambda: MemoryWatch(Path({str(folder / 'machine')!r}))\n"
             f"{prelude}\nsys.exit(cli.main(sys.argv[1:]))\n"

@@ -2,17 +2,20 @@
 
 import json
 from collections import Counter
+from math import inf
 
 import pytest
 
 from datamodel.api.shapes import decode_request
 from datamodel.items.key_encoding import encode_key
 from router.admission import flows, queues
+from router.admission.answer_budget import ByteBudget
 from router.admission.flows import INITIAL_WINDOWS, TICK_S, Admission
 from router.admission.targets import partition_of, table_references
-from router.context import DEADLINE_S, REQUEST_TIMEOUT_S, RequestContext
+from router.context import RequestContext
 from router.dispatch import Dispatcher
 from runtime.cluster.timeline import Cause, Wait
+from runtime.time_bounds import DEADLINE_S, REQUEST_TIMEOUT_S
 from tests.unit.router.harness import Harness, table, thing
 
 SCANS = INITIAL_WINDOWS["Scan"]
@@ -98,6 +101,33 @@ def test_workers_wait_in_order_and_then_get_a_whole_timeout(router):
     assert outcomes(others) == {THROTTLED: 255}
     assert len(router.running) == SCANS, "no handler has seen a refused request"
     assert not router.timers
+
+
+def test_a_stopping_router_refuses_all_that_waits_at_once(router, monkeypatch):
+    monkeypatch.setattr(flows, "REQUESTS_MAX", 300)
+    held, queued, memory = router.send(500), router.send(300), []
+    router.services.writes = ByteBudget(router.services.now, router._call_later, 1)
+    router.services.writes.wait(1, inf, memory.append)
+    router.services.writes.wait(1, inf, memory.append)
+    assert (outcomes(held)["waits"] > 400, outcomes(queued), memory) == (
+        True,
+        {"waits": 300},
+        [True],
+    )
+
+    router.dispatcher.refuse_waiting()
+    router.services.writes.wait(1, inf, memory.append)
+    assert outcomes(held + queued + router.send(200)) == {THROTTLED: 1000}
+    assert memory == [True, False, False]
+    assert len(router.running) == SCANS, "no handler has seen a refused request"
+
+
+def test_a_request_that_arrives_during_a_stop_ends_with_those_in_flight(router):
+    router.dispatcher.refuse_waiting()
+    router.pass_time(3)
+    router.answer()
+    assert outcomes(router.send()) == {"begun": 1}
+    assert router.running[-1].deadline == router.running[0].deadline
 
 
 def test_a_window_that_empties_at_once_is_filled_in_several_turns(router):

@@ -6,7 +6,8 @@ from datamodel.items.local_indexes import LocalIndex
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES
 from proto.wire.messages import GetEach, Query, Write
 from router.admission.answer_budget import ASKED_BYTES_MAX, SHARED_BYTES, AnswerBudget, ByteBudget
-from router.context import BUDGET_WAIT_S, RequestContext
+from router.context import RequestContext
+from runtime.time_bounds import WAIT_S_MAX
 from tests.unit.router.harness import Harness, table, thing
 
 MB = 1 << 20
@@ -221,7 +222,7 @@ def test_waiting_has_an_end(busy):
     answers._call_later = world.call_later
     answers.wait(ASKED_BYTES_MAX, 1e9, lambda _: None)
     busy.start("GetItem", {"TableName": "Things", "Key": thing("big", 1)})
-    busy.time += BUDGET_WAIT_S - 0.1
+    busy.time += WAIT_S_MAX - 0.1
     world.pass_by(1)
     assert not busy.replies
     busy.time += 0.2

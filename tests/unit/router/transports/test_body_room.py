@@ -6,8 +6,8 @@ import pytest
 
 from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from router.admission.answer_budget import ByteBudget
-from router.context import BUDGET_WAIT_S, DEADLINE_S
 from router.transports import http_connection
+from runtime.time_bounds import DEADLINE_S, WAIT_S_MAX
 from tests.unit.router.transports.http_harness import request, run
 
 SIZE = 1_000_000
@@ -83,6 +83,24 @@ def test_the_whole_length_is_reserved_so_that_no_two_bodies_wait_for_each_other(
     run(scenario)
 
 
+def test_a_stop_throttles_the_bodies_that_wait():
+    async def scenario(world):
+        budget = with_room(world, SIZE)
+        first, second = await world.connect(), await world.connect()
+        first.send(request(BODY))
+        await until(lambda: world.dispatcher.calls)
+        second.send(request(BODY))
+        await until(lambda: budget.waiting == 1)
+        stopping = asyncio.create_task(world.server.stop(30))
+        assert await second.is_throttled()
+        (reply,) = world.dispatcher.kept
+        reply(200, b"{}")
+        assert (await first.reply())[0] == 200
+        await stopping
+
+    run(scenario)
+
+
 def test_who_waited_in_vain_is_told_to_come_back():
     async def scenario(world):
         budget = with_room(world, SIZE)
@@ -91,7 +109,7 @@ def test_who_waited_in_vain_is_told_to_come_back():
         await until(lambda: len(world.dispatcher.calls) == 1)
         second.send(request(BODY))
         await until(lambda: budget.waiting == 1)
-        world.time = BUDGET_WAIT_S + 1
+        world.time = WAIT_S_MAX + 1
         assert await second.is_throttled()
         assert world.shed == [("GetItem", False)]
         second.send(request())

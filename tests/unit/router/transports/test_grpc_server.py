@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 import threading
+import time
 from contextlib import asynccontextmanager
 
 import grpc
@@ -100,6 +101,20 @@ def test_a_call_is_a_request_and_its_reply_the_answer():
         assert dict(await call.trailing_metadata())[REQUEST_ID_KEY] == REQUEST_ID
 
     run(test)
+
+
+def test_a_stop_answers_the_calls_that_queue_in_grpcio():
+    async def main():
+        server = await serve_grpc("127.0.0.1:0", FakeDispatcher(), lambda: True, REQUEST_ID.encode)
+        with grpc.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+            get = dynamodb_pb2_grpc.DynamoDBStub(channel).GetItem
+            await asyncio.to_thread(get, pb.GetItemRequest(), timeout=20)
+            calls = [get.future(pb.GetItemRequest(), timeout=60) for _ in range(100)]
+            time.sleep(0.3)  # noqa: ASYNC251 - a long turn of a busy router
+            await server.stop(60)
+            return {call.code() for call in calls}
+
+    assert asyncio.run(main()) == {grpc.StatusCode.OK}
 
 
 def test_the_calls_of_a_batch_are_dispatched_in_one_turn(monkeypatch):
