@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from datamodel.dax.cbor import Encoded, encode
 from datamodel.dax.items import to_cbor
+from datamodel.errors import ReplicatedWriteConflictError
 
 SUCCESS: Final = encode([])
 ITEM, CONSUMED_CAPACITY, ATTRIBUTES, COLLECTION_METRICS = range(4)
@@ -28,6 +29,10 @@ _OF_DYNAMODB: Final = {
     "IdempotentParameterMismatchException": 60,
     "RequestLimitExceeded": 61,
 }
+_RETRY: Final = [1, 37, 38]
+"""For errors that may pass. JavaScript's client retries only with two numbers or more, Go's if the first is 1."""
+_FINAL: Final = [3]
+"""For other errors without a number. With a second one, JavaScript's client would retry, and Go's drop the code."""
 _OF_SIGNATURES: Final = ("Signature", "Token", "UnrecognizedClient")
 _INDEXES: Final = ("GlobalSecondaryIndexes", "LocalSecondaryIndexes")
 _CAPACITY_MEMBERS: Final = (
@@ -50,8 +55,10 @@ def error_answer(
         numbers = [4, 37, 38, 42]
     elif any(each in code for each in _OF_SIGNATURES):
         numbers = [4, 23, 31, 33]  # clients sign again
+    elif status >= 500 or code == ReplicatedWriteConflictError.code:
+        numbers = _RETRY
     else:
-        numbers = [1 if status >= 500 else 3]  # whether they retry
+        numbers = _FINAL
     return encode(
         numbers, message, [request_id.decode(), code, status, *([reasons] if reasons else ())]
     )
