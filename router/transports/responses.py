@@ -13,6 +13,7 @@ from typing import Final
 from zlib_ng.zlib_ng import crc32
 
 from router.transports.http_headers import sent_as
+from runtime.time_bounds import RETRY_AFTER_S
 
 JSON = b"application/json"
 CBOR = b"application/cbor"
@@ -49,6 +50,8 @@ _CORS_LINES = (
     "Access-Control-Expose-Headers: x-amzn-RequestId,x-amzn-ErrorType,x-amzn-ErrorMessage,Date",
 )
 _CORS_MAX_AGE_S = 172_800
+# In milliseconds. botocore and the SDK for JavaScript pause that long, but at most 5 s more than they would anyway.
+_RETRY_AFTER = "x-amz-retry-after"
 
 # Whether a connection goes on, and whether that must be said: to clients of HTTP/1.0 (RFC 9112, 9.3).
 CLOSE: Final = 0
@@ -128,6 +131,11 @@ class Responses:
             lines.append(f"Connection: {'keep-alive' if keep_alive else 'close'}")
         if cors:
             lines += _CORS_LINES
+        if status == HTTPStatus.SERVICE_UNAVAILABLE:
+            # A router gets over short outages itself, so the cause of a 503 outlasts the SDKs' own pauses.
+            lines.append(f"{_RETRY_AFTER}: {round(RETRY_AFTER_S * 1000)}")
+            if cors:
+                lines.append(f"Access-Control-Expose-Headers: {_RETRY_AFTER}")
         lines.append("x-amzn-RequestId: ")
         head = "\r\n".join(lines).encode()
         self._heads[(status, content_type, keep_alive, coding, cors)] = head

@@ -14,6 +14,7 @@ from runtime.cluster.environment import Environment
 from runtime.cluster.groups import GroupRoute, NodeLink
 from runtime.cluster.pending_request import PendingRequest
 from runtime.cluster.routing.wheel import Wheel
+from runtime.time_bounds import RETRY_AFTER_S
 
 log = logging.getLogger(__name__)
 
@@ -23,7 +24,7 @@ SILENCE_S: Final = 1.0
 """The silence that means a cut. With the time until a request is overdue, it stays below two seconds."""
 SILENT_ROUND_TRIPS: Final = 4
 """The least silence between zones that are so distant that `SILENCE_S` would not allow for a lost packet."""
-REMEMBERED_S: Final = 2.0
+REMEMBERED_S: Final = 2 * RETRY_AFTER_S
 """How long the verdict stands while no request waits. It covers the pauses between an SDK's retries."""
 REPLICAS_MIN: Final = 3
 """A smaller group may have no replica that could be asked while another has the request."""
