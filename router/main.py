@@ -32,6 +32,7 @@ from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.backup_hold import with_backup_hold
 from runtime.process.lifetime import Lifetime
+from runtime.process.listening import inherited_socket
 from runtime.process.memory_limits import memory_limit
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
@@ -193,7 +194,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     await asyncio.wait(starting, timeout=START_WAIT_S, return_when=asyncio.FIRST_COMPLETED)
     for task in starting:
         task.cancel()
-    addresses = await endpoints.start()
+    addresses = await endpoints.start(inherited_socket(os.environ))
     log.info(
         "router serves",
         extra={

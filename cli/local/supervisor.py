@@ -13,6 +13,7 @@ import contextlib
 import logging
 import os
 import signal
+import socket
 import ssl
 import subprocess
 import sys
@@ -54,6 +55,7 @@ from cli.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_e
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
 from runtime.process.lifetime import start_again
+from runtime.process.listening import STDIN_LISTENS, hold_socket
 from runtime.process.logging_setup import print_whole
 from runtime.settings.encryption import ENCRYPTION, OFF
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
@@ -98,7 +100,10 @@ def restart_delay(deaths_in_a_row: int) -> float:
 
 
 class SupervisedProcess:
-    """One process, started again (unless told otherwise) whenever it dies, until `stop`."""
+    """One process, started again (unless told otherwise) whenever it dies, until `stop`.
+
+    With `holds_port`, its HTTP port stays open in between (`runtime.process.listening`).
+    """
 
     def __init__(
         self,
@@ -107,8 +112,12 @@ class SupervisedProcess:
         restart: bool,
         on_change: Callable[[], None],
         on_death: Callable[["SupervisedProcess", int], None],
+        *,
+        holds_port: bool,
     ) -> None:
         self.entry = entry
+        self._holds_port = holds_port
+        self._socket: socket.socket | None = None
         self.log = process_log
         self._restart = restart
         self._on_change = on_change
@@ -137,6 +146,8 @@ class SupervisedProcess:
             )
             self._signal(signal.SIGKILL)
         await self._task
+        if self._socket is not None:
+            self._socket.close()
 
     def kill(self) -> None:
         """SIGKILL at once and no restart."""
@@ -167,14 +178,18 @@ class SupervisedProcess:
 
     async def _run_once(self) -> int:
         self.log.begin()
+        environment = {**os.environ, **self.entry.env, **self.entry.secrets}
         try:
+            if self._holds_port:
+                self._socket = self._socket or hold_socket(self.entry.address)
+                environment[STDIN_LISTENS] = "1"
             process = await asyncio.create_subprocess_exec(
                 *self.entry.argv,
-                stdin=subprocess.DEVNULL,
+                stdin=self._socket.fileno() if self._socket else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
                 cwd=self.entry.cwd,
-                env={**os.environ, **self.entry.env, **self.entry.secrets},
+                env=environment,
                 # A session of its own: Ctrl-C reaches the supervisor only, which stops things in order.
                 start_new_session=True,
                 preexec_fn=self._preexec,
@@ -238,6 +253,8 @@ class Supervisor:
                 options.restart,
                 self._publish,
                 self._died,
+                # Beside other routers, the socket of a dead one would keep its share of the clients waiting.
+                holds_port=options.restart and options.routers == 1 and entry.role == ROLE_ROUTER,
             )
             for entry in plan.processes
         ]

@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import socket
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -114,14 +115,14 @@ class Endpoints:
     def _count_shed(self, operation: str, has_left: bool) -> None:
         count_shed(self._backend.services.metrics, operation, has_left)
 
-    async def start(self) -> Addresses:
-        """Listen.
+    async def start(self, inherited: socket.socket | None = None) -> Addresses:
+        """Listen. `inherited` is a socket that listens at HTTP's address already.
 
         Raises:
             OSError: An address cannot be used.
         """
         flags, backend, servers = self._flags, self._backend, self._servers
-        http_port = await self.http.serve(*parse_listen(flags.http_listen))
+        http_port = await self.http.serve(*parse_listen(flags.http_listen), inherited=inherited)
         await self._start_further_listeners()
         tls = flags.region_tls
         try:

@@ -5,6 +5,7 @@ One `http_connection.Connection` per client socket does all else.
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Callable, Collection
 from functools import partial
 
@@ -103,8 +104,16 @@ class HttpServer:
         earlier = self._server_state.routes
         self._server_state.routes = lambda *request: earlier(*request) or routes(*request)
 
-    async def serve(self, host: str, port: int, endpoint: VpcEndpoint | None = None) -> int:
+    async def serve(
+        self,
+        host: str,
+        port: int,
+        endpoint: VpcEndpoint | None = None,
+        inherited: socket.socket | None = None,
+    ) -> int:
         """Listen (SO_REUSEPORT: other routers on this machine may listen on the same port).
+
+        `inherited` is a socket that listens there already.
 
         Returns:
             The port, chosen by the system if 0 was asked for.
@@ -112,7 +121,7 @@ class HttpServer:
         accept = partial(
             self._proxies.accept, partial(self._protocol, endpoint), self._without_header
         )
-        listeners = await listen(host, port, accept, self._accepted)
+        listeners = await listen(host, port, accept, self._accepted, inherited)
         self._listeners += listeners
         if self._sweeper is None:
             self._sweep()

@@ -11,15 +11,15 @@ import socket
 import time
 from collections.abc import Callable
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from proto.wire.link import Wrap, unwrapped
 from router.transports.accept_queue import AcceptQueue
 from runtime import system
+from runtime.process.listening import BACKLOG, listening_socket
 
 log = logging.getLogger(__name__)
 
-BACKLOG: Final = 4096
 ACCEPTS_PER_TURN: Final = 256
 """The most connections that a listener accepts before open ones are served again."""
 SPARE_DESCRIPTORS: Final = 128
@@ -38,9 +38,9 @@ class Listener:
         port: The port that it is bound to.
     """
 
-    def __init__(self, family: int, address: Any, accept: Accept, queue: AcceptQueue) -> None:
-        """Bind the socket. `accept` returns the protocol of each connection. Raises `OSError`."""
-        self._socket, self._accept = _listening_socket(family, address), accept
+    def __init__(self, listening: socket.socket, accept: Accept, queue: AcceptQueue) -> None:
+        """Take the socket over. `accept` returns the protocol of each connection."""
+        self._socket, self._accept = listening, accept
         self._queue = queue
         self.port: int = self._socket.getsockname()[1]
         self._loop = asyncio.get_running_loop()
@@ -131,29 +131,17 @@ def new_accept_queue(now: Callable[[], float], wrap: Wrap) -> AcceptQueue:
     return AcceptQueue(now, call_later, time.thread_time, has_tls=wrap is not unwrapped)
 
 
-async def listen(host: str, port: int, accept: Accept, queue: AcceptQueue) -> list[Listener]:
-    """Listen at each address of a host. Raises `OSError`."""
+async def listen(
+    host: str, port: int, accept: Accept, queue: AcceptQueue, inherited: socket.socket | None = None
+) -> list[Listener]:
+    """Listen at each address of a host. `inherited` listens at one of them already. Raises `OSError`."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    listeners = [
-        Listener(family, address, accept, queue) for family, *_, address in dict.fromkeys(found)
-    ]
+    sockets = {} if inherited is None else {inherited.getsockname(): inherited}
+    for family, *_, address in found:
+        if address not in sockets:
+            sockets[address] = listening_socket(family, address)
+    listeners = [Listener(each, accept, queue) for each in sockets.values()]
     for listener in listeners:
         await listener.start()
     return listeners
-
-
-def _listening_socket(family: int, address: Any) -> socket.socket:
-    listener = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        system.reuse_address(listener)
-        system.share_port(listener)
-        if family == socket.AF_INET6:
-            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        listener.setblocking(False)
-        listener.bind(address)
-        listener.listen(BACKLOG)
-    except OSError:
-        listener.close()
-        raise
-    return listener

@@ -2,5 +2,6 @@
 
 Nothing here depends on the process's role. `all_settings.py` lists the settings of all processes, and `tls/` has
 TLS. `aws_client.py` calls AWS's services, and `web_pages.py` says which pages may call ours.
-`privacy.py` is the private start of every process. Read `platform.py` first.
+`listening.py` has a router's listening socket. `privacy.py` is the private start of every process.
+Read `platform.py` first.
 """

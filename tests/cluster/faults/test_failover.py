@@ -3,6 +3,8 @@
 The numbers are printed; the asserted limits allow for a busy machine.
 """
 
+import os
+import signal
 import time
 from collections import Counter
 from statistics import median
@@ -84,7 +86,7 @@ def test_a_planned_stop_moves_leadership_first_and_a_rejoin_disturbs_nobody(
 
 
 class SdkLoad(Clients):
-    """boto3 clients with their standard retries, each counting what its caller would see fail."""
+    """boto3 clients with the SDK's defaults, each counting what its caller would see fail."""
 
     def __init__(self, cluster: LocalCluster, clients: int) -> None:
         super().__init__(clients)
@@ -93,7 +95,7 @@ class SdkLoad(Clients):
         self._cluster = cluster
 
     def run(self, number: int) -> None:
-        client: Any = self._cluster.client(retries={"mode": "standard"})
+        client: Any = self._cluster.client()
         value = 0
         while not self.is_over.is_set():
             value += 1
@@ -107,6 +109,20 @@ class SdkLoad(Clients):
             except (ClientError, BotoCoreError) as error:
                 self.errors[repr(error)] += 1
         client.close()
+
+
+def test_a_restart_of_the_only_router_of_quorate_up_fails_no_request(tmp_path):
+    with running_cluster(tmp_path) as cluster:
+        create_table(cluster, partitions=1)
+        wait_writable(cluster)
+        with SdkLoad(cluster, clients=4) as load:
+            for number in (signal.SIGTERM, signal.SIGKILL):
+                wait_until(lambda done=load.done: load.done > done + 20, 60, "requests are served")
+                os.kill(pid := cluster.pid("router-0"), number)
+                wait_until(lambda pid=pid: cluster.pid("router-0") != pid, 60, "another router")
+                cluster.wait_process_ready("router-0", 60)
+            wait_until(lambda done=load.done: load.done > done + 20, 60, "requests are served")
+    assert not load.errors
 
 
 @pytest.fixture
@@ -135,7 +151,7 @@ def test_rolling_restart_of_every_process_fails_no_request(two_routers: LocalClu
     gap = probe.gap_since(began)
     tell(
         f"rolling restart of {len(two_routers.processes())} processes: {load.done} requests of boto3"
-        f" with standard retries, {sum(load.errors.values())} failed; {len(probe.acknowledged_at)} writes"
+        f" with its defaults, {sum(load.errors.values())} failed; {len(probe.acknowledged_at)} writes"
         f" without retries, {len(probe.failures)} failed {probe.failure_counts()},"
         f" longest gap {gap.gap_s * 1000:.0f} ms"
     )

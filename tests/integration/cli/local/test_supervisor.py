@@ -58,7 +58,10 @@ class Server(socketserver.ThreadingTCPServer):
 for flag in ("--metrics-listen", "--http-listen"):
     if flag in sys.argv:
         host, port = sys.argv[sys.argv.index(flag) + 1].split(":")
-        server = Server((host, int(port)), Answer)
+        inherits = flag == "--http-listen" and "QUORATE_STDIN_LISTENS" in os.environ
+        server = Server((host, int(port)), Answer, bind_and_activate=not inherits)
+        if inherits:
+            os.dup2(0, server.fileno())
         threading.Thread(target=server.serve_forever, daemon=True).start()
 print(name, "speaks", file=sys.stderr, flush=True)
 while True:
