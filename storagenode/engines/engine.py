@@ -271,7 +271,7 @@ class Engine(View, Protocol):
         """Perform all mutations atomically and in order. Every later read sees them.
 
         Without `sync` they survive a crash of the process, but not one of the machine until `make_durable` has
-        returned.
+        returned. With it, `sync_log` follows.
 
         Raises:
             EngineFailure: Whether they were performed is not known; the process must end.

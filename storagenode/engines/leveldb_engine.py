@@ -197,6 +197,8 @@ class LevelEngine(PlainEngine):
         self._snapshot_numbers = count()
         self._open_snapshots: set[int] = set()
         self._flushes: list[threading.Thread] = []
+        self._syncing = threading.Lock()
+        self._sync_error: OSError | None = None
         self._checksums = TableChecksums(directory, CHECK_BYTES)
         try:
             self._check_sizes(self._tables())
@@ -289,7 +291,7 @@ class LevelEngine(PlainEngine):
         """Perform the mutations as one LevelDB write batch."""
         if not isinstance(mutations, list):
             mutations = list(mutations)
-        batch = self._write_batch(sync=sync)
+        batch = self._write_batch()
         put, delete = batch.put, batch.delete
         size = 0
         for key, value in mutations:
@@ -314,6 +316,8 @@ class LevelEngine(PlainEngine):
             raise failure(error) from error
         if size:
             self.budget.take(size)
+        if sync:
+            self.sync_log()
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return the upkeep of fences and of the range cache, and the compaction of what was deleted."""
@@ -458,14 +462,28 @@ class LevelEngine(PlainEngine):
         return Backlog(int(self._db.get_property(_LEVEL_0_FILES)), len(self._logs()) > 1)
 
     def sync_log(self) -> None:
-        """Sync LevelDB's own logs from outside, since a synced write holds up all other writers."""
-        try:
-            for name in self._logs():
-                # LevelDB deletes a log only when all that was in it is in synced files.
-                with suppress(FileNotFoundError), (self._directory / name).open("rb") as file:
-                    system.sync_data(file.fileno())
-        except OSError as error:
-            raise EngineFailure(f"cannot sync the engine's log: {error}") from error
+        """Sync all of LevelDB's own logs from outside. Its synced write covers only the newest, without its name.
+
+        The system reports a failure once, and no later sync writes those pages. So calls take turns, and all fail
+        once one has.
+        """
+        with self._syncing:
+            if self._sync_error is None:
+                try:
+                    self._sync_logs()
+                except OSError as error:
+                    self._sync_error = error
+            if (cause := self._sync_error) is not None:
+                raise EngineFailure(f"cannot sync the engine's log: {cause}") from cause
+
+    def _sync_logs(self) -> None:
+        # LevelDB deletes a log only when all that was in it is in synced files, and has synced the directory then.
+        names = self._logs()
+        for name in names:
+            with suppress(FileNotFoundError), (self._directory / name).open("rb") as file:
+                system.sync_data(file.fileno())
+        if len(names) > 1:
+            system.sync_directory(self._directory)
 
     def make_durable(self) -> None:
         """Flush the memory table to a synced file."""
@@ -480,7 +498,7 @@ class LevelEngine(PlainEngine):
             flush.join(FLUSH_POLL_S)
             if not flush.is_alive() and any(each.exists() for each in logs):
                 # The flush reports no error. After one, LevelDB refuses every later write or, if it could not even
-                # begin a new log, has everything in the present one, which this write syncs.
+                # begin a new log, has everything in its logs, which this write syncs.
                 self.write((), sync=True)
                 break
 

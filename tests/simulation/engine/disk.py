@@ -6,7 +6,6 @@ import signal
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 from runtime import system
@@ -55,9 +54,8 @@ def kill_at(owner: object, name: str, history: History, rng: random.Random) -> N
     setattr(owner, name, fatal)
 
 
-def watch_syncs(store: LevelEngine, path: Path, history: History) -> None:
-    """Record the syncs where they leave the product: at the system call, and at plyvel's batch."""
-    new_batch = store._write_batch
+def watch_syncs(path: Path, history: History) -> None:
+    """Record the syncs where they leave the product: at the system call."""
 
     def sync_data(descriptor: int) -> None:
         status = os.fstat(descriptor)
@@ -67,17 +65,7 @@ def watch_syncs(store: LevelEngine, path: Path, history: History) -> None:
                     history.record("sync", file.name, status.st_size)
                     return
 
-    def write_batch(sync: bool = False) -> Any:
-        batch = new_batch(sync=sync)
-
-        def write() -> None:
-            batch.write()
-            log = max(path.glob("*.log"))
-            history.record("sync", log.name, log.stat().st_size)
-
-        return SimpleNamespace(put=batch.put, delete=batch.delete, write=write) if sync else batch
-
-    system.sync_data, store._write_batch = sync_data, write_batch
+    system.sync_data = sync_data
 
 
 def _appended_files(path: Path) -> list[Path]:

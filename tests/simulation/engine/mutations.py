@@ -93,8 +93,8 @@ REWRITES = {
         "older = ",
         "return; older = ",
     ),
-    "a synced write is not synced": ("lost-write", LevelEngine, "write", "sync=sync", ""),
-    "the log is not synced": ("lost-write", LevelEngine, "sync_log", "system.sync_data", ""),
+    "a synced write is not synced": ("lost-write", LevelEngine, "write", "self.sync_log", ""),
+    "the log is not synced": ("lost-write", LevelEngine, "_sync_logs", "system.sync_data", ""),
     "a checkpoint flushes nothing": (
         "lost-write",
         LevelEngine,

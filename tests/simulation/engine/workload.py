@@ -112,7 +112,7 @@ class Life:
             clock.__next__,
             cache_bytes=rng.choice((1, 1 << 20)),
         )
-        disk.watch_syncs(store, self._path, self._history)
+        disk.watch_syncs(self._path, self._history)
         blobs = BlobEngine(
             store,
             disk.BlobDirectory(self._path, self.chance("files"), lambda: self._is_full),

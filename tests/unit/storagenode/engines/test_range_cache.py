@@ -51,7 +51,7 @@ def test_a_cursor_that_opens_during_a_write_neither_uses_nor_fills_the_cache(eng
     def read():
         shown.extend(live(engine.walk(*WHOLE, reverse=each)) for each in (False, True))
 
-    engine._write_batch = lambda sync: Interleaved(batch(), "write", read)
+    engine._write_batch = lambda: Interleaved(batch(), "write", read)
     engine.write([(key(1), None), (key(2), b"new")])
     read()
     assert shown == 2 * [[(key(1), b"old")]] + 2 * [[(key(2), b"new")]]
