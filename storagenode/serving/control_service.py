@@ -79,6 +79,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         # A catalog that went back gives the id of a table out again, and with it the keys of closed replicas.
         self._closed_tables: set[int] = set()
         node.close_listeners.append(lambda replica: self._closed_tables.add(replica.table_id))
+        node.close_listeners.append(sender.release_all_of)
 
     def _check_may_hold(self, group: int) -> None:
         """Raise `ReplicaRefused` if the group would be new here, and this node takes no further replicas."""

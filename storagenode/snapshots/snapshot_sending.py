@@ -332,6 +332,11 @@ class SnapshotSender:
                 _check_reader(held, request)
         held.is_awaited = bool(request.upto_key) and not held.is_sent
 
+    def release_all_of(self, replica: Replica) -> None:
+        """Release the snapshots of a replica that has closed. They would pin the space of its deleted data."""
+        for held in [each for each in self._held.values() if each.replica is replica]:
+            self._release(held)
+
     def close(self) -> None:
         """Release all held snapshots."""
         for held in list(self._held.values()):
@@ -398,7 +403,7 @@ def _check_reader(held: HeldSnapshot, request: control_pb2.FetchSnapshotRequest)
     if not held.is_sound:
         raise Unsound("found damaged while it was sent")
     if held.reader is not request:
-        raise Busy("its receiver was silent, and others wait")
+        raise Busy("its replica has closed, or its receiver was silent while others wait")
 
 
 def _described(held: HeldSnapshot) -> dict[str, int]:

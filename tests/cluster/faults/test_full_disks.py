@@ -20,8 +20,8 @@ LARGE_MB = 4 * RESERVE_MB
 """The size of the disks at the start, so that nodes take the whole reserve. A tmpfs takes no memory yet."""
 DISKS_MB = (RESERVE_MB // 2 + 120, RESERVE_MB + 330, RESERVE_MB + 330)
 """The first disk is full at once, and exhausted before the others are full."""
-PINNED_S = 60
-"""For how long a snapshot may pin deleted data on a full disk, according to the manual."""
+FREED_S = 45
+"""Less than the minute after which a snapshot that pins the deleted table would expire by itself."""
 
 
 def key(number):
@@ -61,8 +61,7 @@ def test_a_cluster_whose_disks_are_full_deletes_a_table_and_goes_on(tmp_path):
         client.delete_item(TableName="small", Key=key(0))
 
         client.delete_table(TableName="large")
-        # A node that has just offered a snapshot to the exhausted node frees no space until that snapshot expires.
-        wait_until(lambda: put("small", 2) is None, PINNED_S + 60, "writes are taken again")
+        wait_until(lambda: put("small", 2) is None, FREED_S, "writes are taken again")
 
         # The last replicas of the deleted table have no leader until they are closed too.
         wait_until(cluster.is_ready, 60, "no process has ended")

@@ -370,6 +370,29 @@ def test_held_snapshots_are_limited_and_the_longest_idle_is_evicted():
     asyncio.run(run())
 
 
+def test_the_snapshots_of_a_replica_are_released_when_it_closes(tmp_path):
+    world, other = filled(), filled()
+    rig = Transfers(tmp_path, world)
+    sender, request = rig.senders[2], control_pb2.FetchSnapshotRequest(group=7)
+
+    async def run():
+        idle, busy = (stream(sender, world.replica, request) for _ in range(2))
+        kept = stream(sender, other.replica, request)
+        for each in (idle, busy, kept):
+            await anext(each)
+        await idle.aclose()
+        snapshots = [held.snapshot for held in sender._held.values()]
+        for listener in rig.wire.services["node-2"]._node.close_listeners:
+            listener(world.replica)
+        assert [each.is_closed for each in snapshots] == [True, True, False]
+        with pytest.raises(Busy, match="closed"):
+            await anext(busy)
+        await kept.aclose()
+        assert sender.held == 1
+
+    asyncio.run(run())
+
+
 def test_a_receiver_that_takes_nothing_is_evicted():
     world = filled()
     sender = sender_of(world, 0)

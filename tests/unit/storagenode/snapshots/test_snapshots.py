@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import threading
+from unittest import mock
 
 import grpc
 import msgspec
@@ -249,7 +250,7 @@ def test_what_was_split_off_stays_as_far_as_a_child_comes_for_it(tmp_path, monke
 def test_no_replica_begins_as_an_empty_one_on_what_was_split_off(tmp_path, monkeypatch):
     rig, expiry = with_spare_range(tmp_path, monkeypatch)
     expiry.close()
-    service = ControlService(rig.node, None, rig.node._peers, lambda: OWN)
+    service = ControlService(rig.node, mock.Mock(), rig.node._peers, lambda: OWN)
     members = [{"replica_id": 1, "node_id": "node-1"}]
     request = control_pb2.OpenReplicaRequest(
         partition={"group": 9, "start": b"e", "end": b"z", "replicas": members}, replica_id=1
