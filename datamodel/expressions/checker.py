@@ -355,12 +355,12 @@ class _Checker:
     def membership(self, tree: In) -> In:
         operand = self.operand(tree.operand)
         candidates = tuple([self.operand(candidate) for candidate in tree.candidates])
+        self.check_distinct("IN", operand, *candidates)
         if len(candidates) > EXPRESSION_IN_OPERANDS_MAX:
             self.fail(
                 "The IN operator is provided with too many operands; "
                 f"number of operands: {len(candidates)}"
             )
-        self.check_distinct("IN", operand, *candidates)
         return In(operand, candidates)
 
     # --- updates and projections

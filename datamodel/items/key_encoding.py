@@ -63,6 +63,14 @@ _PARTS: Final = tuple(bytes((0, 1 + part)) for part in range(SIZE_PART + 2))
 
 KEY_MISMATCH = "The provided key element does not match the schema"
 _INVALID = "One or more parameter values were invalid: "
+PARTITION_KEY_TOO_LONG: Final = (
+    f"{_INVALID}Size of hashkey has exceeded the maximum size limit "
+    f"of{PARTITION_KEY_SIZE_BYTES_MAX} bytes"
+)
+SORT_KEY_TOO_LONG: Final = (
+    f"{_INVALID}Aggregated size of all range keys has exceeded the size limit "
+    f"of {SORT_KEY_SIZE_BYTES_MAX} bytes"
+)
 _NOT_VALID = "One or more parameter values are not valid. "
 # The length up to which a text is short enough for any key, since no character has more than 4 bytes.
 _LENGTH_SURELY_SHORT: Final = SORT_KEY_SIZE_BYTES_MAX // 4
@@ -506,10 +514,7 @@ def check_partition_value(name: str, value: AttributeValue) -> None:
     if text and len(text) <= _LENGTH_SURELY_SHORT:
         return
     if _key_size(name, value) > PARTITION_KEY_SIZE_BYTES_MAX:
-        raise ValidationError(
-            f"{_INVALID}Size of hashkey has exceeded the maximum size limit "
-            f"of{PARTITION_KEY_SIZE_BYTES_MAX} bytes"
-        )
+        raise ValidationError(PARTITION_KEY_TOO_LONG)
 
 
 def check_sort_value(name: str, value: AttributeValue) -> None:
@@ -522,10 +527,7 @@ def check_sort_value(name: str, value: AttributeValue) -> None:
     if text and len(text) <= _LENGTH_SURELY_SHORT:
         return
     if _key_size(name, value) > SORT_KEY_SIZE_BYTES_MAX:
-        raise ValidationError(
-            f"{_INVALID}Aggregated size of all range keys has exceeded the size limit "
-            f"of {SORT_KEY_SIZE_BYTES_MAX} bytes"
-        )
+        raise ValidationError(SORT_KEY_TOO_LONG)
 
 
 def _key_size(name: str, value: AttributeValue) -> int:

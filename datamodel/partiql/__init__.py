@@ -3,8 +3,9 @@
 Text goes through `tokens` and `parser` (to `syntax`); `values` makes attribute values of literals and
 parameters, `conditions` makes the condition trees of `datamodel.expressions` of WHERE clauses, and `statements`
 puts it together: what one request with these parameters asks for, checked as far as that goes without the
-table. With the table's key, `key_plan` finds the ranges of keys that a SELECT has to read. `rendering` writes
-trees as expression text, which is what storage nodes are asked.
+table. With the table's key, `key_conditions` checks what a SELECT says of key attributes, and `key_plan` finds
+the ranges of keys that it has to read. `rendering` writes trees as expression text, which is what storage nodes
+are asked.
 
 Never here: reading tables or items. Read `syntax.py` first, then `statements.py`.
 
@@ -13,9 +14,9 @@ DynamoDB"), answers recorded on the service in public conformance suites, and fo
 the open-source PartiQL parser whose words the service repeats.
 """
 
+from datamodel.partiql.key_conditions import OTHER_KEY_TYPE
 from datamodel.partiql.key_plan import (
     NO_FULL_KEY,
-    OTHER_KEY_TYPE,
     KeyPlan,
     plan_keys,
     split_key,

@@ -13,22 +13,11 @@ Source: texts and limits as recorded on the service by the authors of floci and 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cmp_to_key
+from itertools import pairwise
 from typing import Final, cast
 
 from datamodel.errors import ValidationError
-from datamodel.expressions.syntax_tree import (
-    And,
-    Between,
-    Comparison,
-    ConditionTree,
-    Function,
-    In,
-    Literal,
-    Not,
-    Operand,
-    Or,
-    Path,
-)
+from datamodel.expressions.syntax_tree import And, ConditionTree, Or
 from datamodel.items.attribute_values import AttributeValue, compare, equal, type_of
 from datamodel.items.global_indexes import index_collection_range
 from datamodel.items.items import Item
@@ -39,47 +28,22 @@ from datamodel.items.key_encoding import (
     SortOperator,
     collection_range,
 )
-
-READS_MAX: Final = 50
-"""Maximum branches of a query: values of the partition key times conditions on the sort key."""
-
-_BRANCHES_MAX: Final = 1000
-"""Maximum branches that the planner examines, also for conditions that become a scan."""
-
-_TOO_MANY_READS: Final = "Too many decomposed read operations for a given query."
-OVERLAP: Final = "Overlapping conditions with range keys are not supported in where clause"
-OTHER_KEY_TYPE: Final = (
-    "Key attribute's data type should match its data type in table's schema: Key "
+from datamodel.partiql.key_conditions import (
+    READS_MAX,
+    TOO_MANY_READS,
+    KeyedRead,
+    Leaf,
+    key_type,
+    keyed_reads,
+    leaf_of,
 )
+
+OVERLAP: Final = "Overlapping conditions with range keys are not supported in where clause"
 NO_FULL_KEY: Final = "Where clause does not contain a mandatory equality on all key attributes"
-_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 Range = tuple[bytes, bytes]
-
-
-@dataclass(frozen=True, slots=True)
-class _Leaf:
-    """A condition on one key attribute: its operator (IN, too) and values."""
-
-    name: str
-    operator: str
-    values: tuple[AttributeValue, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class _Branch:
-    """One way for the condition to hold.
-
-    Attributes:
-        leaves: What it says of key attributes.
-        negates_sort: It also says what the sort key is not.
-    """
-
-    leaves: tuple[_Leaf, ...] = ()
-    negates_sort: bool = False
-
-    def __and__(self, other: "_Branch") -> "_Branch":
-        return _Branch(self.leaves + other.leaves, self.negates_sort or other.negates_sort)
+_Branch = tuple[Leaf, ...]
+"""One way for a condition to hold: what it says of key attributes."""
 
 
 @dataclass(slots=True)
@@ -87,7 +51,7 @@ class _Collection:
     """The reads of one item collection: for each branch, the sort key conditions that must all hold."""
 
     partition_value: AttributeValue
-    branches: list[tuple[tuple[SortCondition, ...], bool]] = field(default_factory=list)
+    branches: list[tuple[SortCondition, ...]] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,39 +62,35 @@ class KeyPlan:
         is_scan: Whether the whole table is read.
         filter: The condition to test on each item read, if any.
         partition_values: The partition keys of a query, in the order of the statement.
-        conditions_beside_key: The filter's terms beside one condition on the partition key, if a Query could have
-            the whole condition. The service checks the attributes that these name before it reads an index.
+        keyed_reads: The Queries that the service would make of the condition; none if it would scan.
     """
 
     is_scan: bool
     filter: ConditionTree | None
     partition_values: tuple[AttributeValue, ...]
-    conditions_beside_key: tuple[ConditionTree, ...]
+    keyed_reads: tuple[KeyedRead, ...]
     _collections: tuple[_Collection, ...]
     _schema: KeySchema
     _part: int
     _index: int
 
     def check_no_overlap(self, table_id: int) -> None:
-        """Check that no item is asked for twice by branches that name the sort key.
+        """Check that no item is asked for by two of the keyed reads.
 
         Raises:
             ValidationError: One may be.
         """
-        for collection in self._collections:
-            ranged = [
-                (self._range(table_id, collection, conditions), bool(conditions))
-                for conditions, negates in collection.branches
-                if not negates
-            ]
-            ranged = [(bounds, named) for bounds, named in ranged if bounds[0] < bounds[1]]
-            ranged.sort(key=lambda entry: entry[0])
-            end, end_is_named = b"", False
-            for (start, stop), named in ranged:
-                if start < end and (named or end_is_named):
-                    raise ValidationError(OVERLAP)
-                if stop > end:
-                    end, end_is_named = stop, named
+        if len(self.keyed_reads) < 2:
+            return
+        ranges = sorted(
+            self._range_of(
+                table_id, read.partition.values[0], read.sort and _sort_condition(read.sort)
+            )
+            for read in self.keyed_reads
+        )
+        ranges = [(start, end) for start, end in ranges if start < end]
+        if any(start < end for (_, end), (start, _) in pairwise(ranges)):
+            raise ValidationError(OVERLAP)
 
     def ranges(
         self, table_id: int, *, descending: bool = False, order: str | None = None
@@ -151,8 +111,7 @@ class KeyPlan:
         for collection in collections:
             merged: list[Range] = []
             for start, end in sorted(
-                self._range(table_id, collection, conditions)
-                for conditions, _ in collection.branches
+                self._range(table_id, collection, conditions) for conditions in collection.branches
             ):
                 if start >= end:
                     continue
@@ -204,17 +163,13 @@ def plan_keys(
     scan = KeyPlan(True, where, (), (), (), schema, part, index)
     if where is None:
         return scan
-    pins = _pins_partition(where, schema)
+    if not _pins_partition(where, schema):
+        keyed_reads(where, schema)  # for its checks
+        return scan
     branches = _spread(where, schema)
-    if branches is None or (pins and len(branches) > READS_MAX):
-        if pins:
-            raise ValidationError(_TOO_MANY_READS)
-        return scan
-    for branch in branches:
-        for leaf in branch.leaves:
-            _check_types(leaf, schema)
-    if not pins:
-        return scan
+    if branches is None or len(branches) > READS_MAX:  # (one IN can have more)
+        raise ValidationError(TOO_MANY_READS)
+    reads = keyed_reads(where, schema)
     collections: list[_Collection] = []
     for branch in branches:
         _add_branch(collections, branch, schema)
@@ -222,7 +177,7 @@ def plan_keys(
         False,
         _residual(where, schema),
         tuple(collection.partition_value for collection in collections),
-        _conditions_beside_key(where, schema) if part != ITEMS_PART or index else (),
+        reads,
         tuple(collections),
         schema,
         part,
@@ -233,15 +188,17 @@ def plan_keys(
 def _add_branch(collections: list[_Collection], branch: _Branch, schema: KeySchema) -> None:
     partition: AttributeValue | None = None
     sort: list[SortCondition] = []
-    for leaf in branch.leaves:
+    for leaf in branch:
+        if any(type_of(value) != key_type(leaf, schema) for value in leaf.values):
+            return  # no key compares with a value of another type
         if leaf.name == schema.partition_name:
             if partition is not None and not equal(partition, leaf.values[0]):
                 return  # no item has two partition keys
             partition = leaf.values[0]
         else:
-            sort.append(SortCondition(cast("SortOperator", leaf.operator), leaf.values))
+            sort.append(_sort_condition(leaf))
     assert partition is not None, "every branch pins the partition key"
-    entry = (tuple(sort), branch.negates_sort)
+    entry = tuple(sort)
     for collection in collections:
         if equal(collection.partition_value, partition):
             if entry not in collection.branches:
@@ -250,74 +207,19 @@ def _add_branch(collections: list[_Collection], branch: _Branch, schema: KeySche
     collections.append(_Collection(partition, [entry]))
 
 
+def _sort_condition(leaf: Leaf) -> SortCondition:
+    return SortCondition(cast("SortOperator", leaf.operator), leaf.values)
+
+
 def _residual(where: ConditionTree, schema: KeySchema) -> ConditionTree | None:
     """Return the part of the condition that must still be tested on the items read."""
     terms = where.terms if isinstance(where, And) else (where,)
-    rest = tuple(term for term in terms if _leaf(term, schema) is None)
+    rest = tuple(term for term in terms if leaf_of(term, schema) is None)
     if any(isinstance(term, Or | And) and _names_key(term, schema) for term in rest):
         return where
     if not rest:
         return None
     return rest[0] if len(rest) == 1 else And(rest)
-
-
-def _conditions_beside_key(where: ConditionTree, schema: KeySchema) -> tuple[ConditionTree, ...]:
-    pending, beside = [where], []
-    keys = 0
-    while pending:
-        term = pending.pop()
-        if isinstance(term, And):
-            pending.extend(reversed(term.terms))
-            continue
-        leaf = _leaf(term, schema)
-        if leaf is None:
-            if _negates_key(term, schema):
-                return ()
-            beside.append(term)
-        elif leaf.name == schema.partition_name:
-            keys += 1
-    return tuple(beside) if keys == 1 else ()
-
-
-# --- conditions on key attributes --------------------------------------------------------------------------
-
-
-def _leaf(tree: ConditionTree, schema: KeySchema) -> _Leaf | None:
-    """The condition as one that a range of keys can express; None if it is none."""
-    operands: tuple[Operand, ...]
-    match tree:
-        case Comparison():
-            operator, operands = str(tree.operator), (tree.left, tree.right)
-            if isinstance(operands[1], Path):
-                if operator not in _MIRRORED:
-                    return None
-                operator, operands = _MIRRORED[operator], operands[::-1]
-        case Between():
-            operator, operands = "BETWEEN", (tree.operand, tree.low, tree.high)
-        case In():
-            operator, operands = "IN", (tree.operand, *tree.candidates)
-        case Function():
-            operator, operands = tree.name, tree.arguments
-        case _:
-            return None
-    name = _attribute(operands[0])
-    if name is None or name not in schema.names:
-        return None
-    if name == schema.partition_name:
-        if operator not in ("=", "IN"):
-            return None
-    elif operator not in _MIRRORED and operator not in ("BETWEEN", "IN", "begins_with"):
-        return None
-    values = [operand.value for operand in operands[1:] if isinstance(operand, Literal)]
-    if len(values) != len(operands) - 1:
-        return None
-    return _Leaf(name, operator, tuple(values))
-
-
-def _attribute(operand: Operand) -> str | None:
-    if isinstance(operand, Path) and len(operand.elements) == 1:
-        return str(operand.elements[0])
-    return None
 
 
 def _pins_partition(tree: ConditionTree, schema: KeySchema) -> bool:
@@ -326,79 +228,38 @@ def _pins_partition(tree: ConditionTree, schema: KeySchema) -> bool:
         return any(_pins_partition(term, schema) for term in tree.terms)
     if isinstance(tree, Or):
         return all(_pins_partition(term, schema) for term in tree.terms)
-    leaf = _leaf(tree, schema)
+    leaf = leaf_of(tree, schema)
     return leaf is not None and leaf.name == schema.partition_name
 
 
 def _names_key(tree: ConditionTree, schema: KeySchema) -> bool:
     if isinstance(tree, And | Or):
         return any(_names_key(term, schema) for term in tree.terms)
-    return _leaf(tree, schema) is not None
-
-
-def _negates_sort(tree: ConditionTree, schema: KeySchema) -> bool:
-    """Whether a condition that is no leaf says what the sort key is not."""
-    return schema.sort_name is not None and _negates(tree, schema.sort_name, schema)
-
-
-def _negates_key(tree: ConditionTree, schema: KeySchema) -> bool:
-    return any(_negates(tree, name, schema) for name in schema.names)
-
-
-def _negates(tree: ConditionTree, name: str, schema: KeySchema) -> bool:
-    """Whether a condition that is no leaf says what a key attribute is not."""
-    if isinstance(tree, Not):
-        tree = tree.term
-        leaf = _leaf(tree, schema)
-        if leaf is not None:
-            return leaf.name == name
-    if isinstance(tree, Comparison) and tree.operator == "<>":
-        return name in (_attribute(tree.left), _attribute(tree.right))
-    return False
+    return leaf_of(tree, schema) is not None
 
 
 def _spread(tree: ConditionTree, schema: KeySchema) -> list[_Branch] | None:
     """The branches of a condition; None if they are too many."""
-    leaf = _leaf(tree, schema)
+    leaf = leaf_of(tree, schema)
     if leaf is not None:
-        if leaf.operator == "IN":
-            return [_Branch((_Leaf(leaf.name, "=", (value,)),)) for value in leaf.values]
-        return [_Branch((leaf,))]
+        return [(each,) for each in leaf.alternatives()]
     if isinstance(tree, And):
-        branches = [_Branch()]
+        branches: list[_Branch] = [()]
         for term in tree.terms:
             further = _spread(term, schema)
-            if further is None or len(branches) * len(further) > _BRANCHES_MAX:
+            if further is None or len(branches) * len(further) > READS_MAX:
                 return None
-            branches = [one & other for one in branches for other in further]
+            branches = [one + other for one in branches for other in further]
         return branches
     if isinstance(tree, Or) and _names_key(tree, schema):
         alternatives: list[_Branch] = []
         for term in tree.terms:
             further = _spread(term, schema)
-            if further is None or len(alternatives) + len(further) > _BRANCHES_MAX:
+            if further is None or len(alternatives) + len(further) > READS_MAX:
                 return None
             alternatives.extend(further)
         return alternatives
-    return [_Branch((), _negates_sort(tree, schema))]
-
-
-def _check_types(leaf: _Leaf, schema: KeySchema) -> None:
-    expected = schema.partition_type if leaf.name == schema.partition_name else schema.sort_type
-    for value in leaf.values:
-        kind = type_of(value)
-        if kind not in ("S", "N", "B"):
-            raise ValidationError(
-                f"Key value must be of type S, N, or B. Key name: {leaf.name}, Key type: {kind}"
-            )
-        if kind != expected:
-            raise ValidationError(OTHER_KEY_TYPE + leaf.name)
-        if not value[kind]:
-            what = "string" if kind == "S" else "binary"
-            raise ValidationError(
-                "One or more parameter values are not valid. The AttributeValue for a key attribute "
-                f"cannot contain an empty {what} value. Key: {leaf.name}"
-            )
+    return [()]
 
 
 # --- the key of one item -----------------------------------------------------------------------------------
@@ -415,7 +276,7 @@ def split_key(where: ConditionTree | None, schema: KeySchema) -> tuple[Item, Con
     key: Item = {}
     rest: list[ConditionTree] = []
     for term in where.terms if isinstance(where, And) else (where,):
-        leaf = _leaf(term, schema)
+        leaf = leaf_of(term, schema)
         if leaf is None or leaf.operator != "=":
             rest.append(term)
             continue
@@ -437,7 +298,7 @@ def whole_key(where: ConditionTree | None, schema: KeySchema) -> Item | None:
     key: Item = {}
     terms = where.terms if isinstance(where, And) else (where,)
     for term in terms:
-        leaf = None if term is None else _leaf(term, schema)
+        leaf = None if term is None else leaf_of(term, schema)
         if leaf is None or leaf.operator not in ("=", "IN") or len(leaf.values) != 1:
             return None
         if not equal(key.setdefault(leaf.name, leaf.values[0]), leaf.values[0]):

@@ -206,7 +206,7 @@ class _Parser:
             self.expect(TokenType.RIGHT_PAREN)
             operation = Operation("in", (left, ListLiteral(elements, token.at)), token.at)
         else:
-            if self.tokens[self.index + 1].type is TokenType.END:
+            if self.tokens[self.index + 1].type in (TokenType.END, TokenType.SEMICOLON):
                 self.fail("Missing right-hand side expression of infix operator")
             self.index += 1
             right = self.expression(binding)

@@ -248,7 +248,9 @@ def checked_condition(
     try:
         tree = plain(tree)
         if isinstance(tree, Function) and tree.name == "size":
-            raise unsupported(expression)
+            raise ValidationError(
+                "WHERE clause must contain an expression that resolves to a boolean"
+            )
         return tree, _check_condition(tree)
     except ValidationError as error:
         raise _without_member(error) from error

@@ -26,6 +26,7 @@ from datamodel.errors import (
     TransactionConflictError,
     ValidationError,
 )
+from datamodel.items.key_encoding import PARTITION_KEY_TOO_LONG, SORT_KEY_TOO_LONG
 from datamodel.partiql import Select, Statement, Update, prepare_parameters, prepare_statement
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacities
 from router.context import Call
@@ -46,6 +47,8 @@ from router.tables.lookup import authorise_table, find_table, known_table
 
 _OPERATION: Final = "BatchExecuteStatement"
 _INTERNAL: Final = "InternalServerError"
+# The service finds these only when it executes a statement, so their outcomes name the table.
+_KEY_TOO_LONG: Final = (PARTITION_KEY_TOO_LONG, SORT_KEY_TOO_LONG)
 # The error code that a statement's outcome shows for each exception. Any other is an internal error.
 _CODES: Final = {
     AccessDeniedError.code: "AccessDenied",
@@ -186,7 +189,14 @@ class _Batch:
                 failed[table] = failed.get(table, 0.0) + part.failed_units
             if isinstance(outcome, OverloadError):
                 self._busy.append(self._entries.get(statement.table))
-            self._end(place, part.table_name, outcome)
+            asked = part.table_name
+            if isinstance(outcome, ValidationError) and outcome.message in _KEY_TOO_LONG:
+                asked = (
+                    self._entries[statement.table].name
+                    if statement.table in self._entries
+                    else None
+                )
+            self._end(place, asked, outcome)
 
         def run(part: StatementCall) -> None:
             if isinstance(statement, Select):

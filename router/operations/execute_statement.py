@@ -59,7 +59,10 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
             start = None
             if request.NextToken is not None:
                 digests = statement_digests(request.Statement, parameters)
-                start = read_token(request.NextToken, digests)
+                try:
+                    start = read_token(request.NextToken, digests)
+                except ValidationError as error:
+                    raise first_fault(call, request.Statement, error) from error
             options = SelectOptions(request.ConsistentRead is True, request.Limit or 0, start)
             select(part, statement, options)
         else:

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import parse_condition
-from datamodel.expressions.syntax_tree import And
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.items import normalise_item
 from datamodel.items.key_encoding import KeySchema, table_range
@@ -21,6 +20,7 @@ from datamodel.partiql import (
     plan_keys,
     whole_key,
 )
+from datamodel.partiql.key_conditions import check_as_queries
 from datamodel.partiql.key_plan import OVERLAP
 from datamodel.partiql.statements import Column
 from router.paging.index_reads import (
@@ -103,6 +103,7 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
     keys = plan_keys(statement.where, target.schema, target.part, target.number)
     keys.check_no_overlap(entry.table_id)
     order, reverse = _order_of(statement, keys, target.schema)
+    check_as_queries(keys.keyed_reads, target.schema)
     request, fetch = _page_request(statement.columns, keys, target, options, reverse)
     if keys.is_scan:
         ranges = [table_range(entry.table_id, target.number)]
@@ -130,10 +131,10 @@ def _check_index(index: GlobalIndex, options: SelectOptions) -> None:
     Raises:
         ValidationError: The index cannot be read, or not with these options.
     """
-    if options.strong and not options.in_batch:
-        raise ValidationError(_STRONG_INDEX_READ)
     if index.has_multi_attribute_key:
         raise ValidationError(SEVERAL_ATTRIBUTES)
+    if options.strong and not options.in_batch:
+        raise ValidationError(_STRONG_INDEX_READ)
     check_readable(index)
 
 
@@ -225,21 +226,22 @@ def _columns_to_pick(
 
 
 def _check_filter(keys: KeyPlan, target: ReadTarget) -> None:
-    """Check a condition that must always hold for attributes that the index does not project.
+    """Refuse a SELECT of which every keyed read filters on an attribute that the index does not project.
 
-    Without a key condition, they count as absent.
+    In any other SELECT such attributes count as absent.
     """
-    if target.projected is None or not keys.conditions_beside_key:
+    projected = target.projected
+    if projected is None or not keys.keyed_reads:
         return
-    writer = ExpressionWriter()
-    text = writer.condition(And(keys.conditions_beside_key))
-    named = parse_condition(text, writer.names, "FilterExpression").top_level_attributes
-    missing = [name for name in named if name not in target.projected]
-    if missing:
+    missing = [
+        [name for name in read.filtered_attributes() if name not in projected]
+        for read in keys.keyed_reads
+    ]
+    if all(missing):
         raise ValidationError(
             "One or more parameter values were invalid: "
             f"Secondary index {target.index_name} does not project one or more filter "
-            f"attributes: [{', '.join(missing)}]"
+            f"attributes: [{', '.join(missing[0])}]"
         )
 
 

@@ -264,11 +264,13 @@ def _check_key_types(schema: KeySchema, statement: Insert | Update | Delete) -> 
     Raises:
         ValidationError: An attribute of the key is not there, or of another type.
     """
+    types = list(zip(schema.names, (schema.partition_type, schema.sort_type), strict=False))
     if isinstance(statement, Insert):
         key = statement.item
     else:
         key, _ = split_key(statement.where, schema)
-    for name, kind in zip(schema.names, (schema.partition_type, schema.sort_type), strict=False):
+        types.reverse()  # in a WHERE clause the service checks the sort key first
+    for name, kind in types:
         if name not in key:
             raise ValidationError(f"Key attribute should be present in the item: Key {name}")
         if kind not in key[name]:

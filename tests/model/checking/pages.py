@@ -1,7 +1,7 @@
 """Checks a Query, a Scan or a SELECT, from its first page to its last."""
 
 from collections.abc import Iterator
-from itertools import cycle, groupby, islice
+from itertools import combinations, cycle, groupby, islice
 
 from tests.model.checking.session import Mismatch, Session, expect, expect_in_any_order
 from tests.model.checking.writes import check_writes
@@ -9,15 +9,15 @@ from tests.model.notations.requests import Members, request_of
 from tests.model.reference.database import collection, is_refused, passes_filter, position, row
 from tests.model.reference.expressions import Node, attributes_of, joined, parts_of
 from tests.model.reference.steps import PARTIQL, SINGLE, Read, Route, Write, Writes
-from tests.model.reference.values import Item, item_size, only
+from tests.model.reference.values import Item, item_size, normal, only
 
 PAGE_BYTES = 1 << 20
 PAGES_MAX = 1000
 """A read of more pages is taken for endless. No table has as many items."""
 
 
-class _Overlap(Exception):
-    """A SELECT was refused because its alternatives overlap in the sort key."""
+class _KeyConditionRefused(Exception):
+    """A SELECT was refused because its alternatives overlap, or because its filter names a key attribute."""
 
 
 def check_read(session: Session, read: Read) -> None:
@@ -29,7 +29,7 @@ def check_read(session: Session, read: Read) -> None:
     passed = [item for item in evaluated if passes_filter(read, item)]
     try:
         pages = list(_all_pages(session, read, evaluated))
-    except _Overlap:
+    except _KeyConditionRefused:
         return
     found = [item for page in pages for item in page.get("Items", ())]
     if read.select == "COUNT":
@@ -65,8 +65,8 @@ def _all_pages(session: Session, read: Read, evaluated: list[Item]) -> Iterator[
             answer = session.send(
                 read.route, operation, members | place | ({"Limit": limit} if limit else {})
             )
-            if answer.message.startswith("Overlapping conditions") and _may_overlap(read):
-                raise _Overlap
+            if _may_be_refused(read, answer.message):
+                raise _KeyConditionRefused
             yield (page := answer.of_success())
             _check_page(read, page, limit, evaluated, must_fill=must_fill)
             if last not in page:
@@ -80,12 +80,22 @@ def _all_pages(session: Session, read: Read, evaluated: list[Item]) -> Iterator[
             raise Mismatch("progress", f"a read has over {PAGES_MAX} pages")
 
 
-def _may_overlap(read: Read) -> bool:
+def _may_be_refused(read: Read, message: str) -> bool:
     where = joined("AND", read.keys, read.filter)
-    has_or = any(isinstance(each, Node) and each.name == "OR" for each in parts_of(where))
-    return (
-        read.route.notation == PARTIQL and has_or and attributes_of(where) >= set(read.index.keys)
+    if read.route.notation != PARTIQL or attributes_of(where).isdisjoint(read.index.partition):
+        return False
+    if message.startswith("Filter Expression can only contain non-primary key attributes"):
+        return not attributes_of(read.filter).isdisjoint(read.index.keys)
+    return message.startswith("Overlapping conditions") and any(
+        isinstance(each, Node) and _may_repeat_keys(each) for each in parts_of(where)
     )
+
+
+def _may_repeat_keys(condition: Node) -> bool:
+    if condition.name == "IN":
+        candidates = [normal(each) for each in condition.operands[1:]]
+        return any(one == other for one, other in combinations(candidates, 2))
+    return condition.name == "OR"
 
 
 def _check_page(

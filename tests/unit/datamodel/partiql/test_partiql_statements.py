@@ -137,8 +137,10 @@ def test_statements_by_kind():
         ("pk = 'a' AND 1 <= sk AND x = 2", "a", 1, "x = N<2>"),
         ("pk = 'a' AND sk <> 1", "a", 1, "sk <> N<1>"),
         ("pk = 'a' AND NOT sk = 1", "a", 1, "NOT sk = N<1>"),
-        ("pk = 'a' AND sk IN (1, 2, 2)", "a", 2, None),
-        ("pk IN ('a', 'b', 'a')", "a b", 2, None),
+        ("pk = 'a' AND sk IN (1, 2)", "a", 2, None),
+        ("pk IN ('a', 'b', 'a') AND sk > 1 AND sk < 5", "a b", 2, None),
+        ("pk IN ('a', 1) AND sk > 1 AND sk < 5", "a", 1, None),
+        ("pk = 'a' AND sk > 1 AND sk < 'x'", "", 0, None),
         ("pk IN ('a', 'b') AND sk BETWEEN 1 AND 2", "a b", 2, None),
         ("pk = 'a' AND sk > 5 AND sk < 3", "a", 0, None),
         ("pk = 'a' AND pk = 'b'", "", 0, None),
@@ -177,6 +179,12 @@ def test_scans(condition):
     assert plan.filter is tree
 
 
+@pytest.mark.parametrize("condition", ["pk = 'a' AND sk IN (1, 2, 2)", "pk IN ('a', 'b', 'a')"])
+def test_a_key_that_is_listed_twice_overlaps(condition):
+    with pytest.raises(ValidationError, match="Overlapping conditions"):
+        plan_keys(where(condition), SCHEMA).check_no_overlap(300)
+
+
 def test_too_many_reads():
     many = ",".join(f"'{n}'" for n in range(50))
     assert len(plan_keys(where(f"pk IN ({many})"), SCHEMA).ranges(300)) == 50
@@ -184,6 +192,7 @@ def test_too_many_reads():
         f"pk IN ({many}, 'x')",
         "pk IN ('a', 'b') AND sk IN (" + ",".join(map(str, range(26))) + ")",
         "pk = 'a' AND " + " AND ".join(["(sk = 1 OR sk = 2)"] * 60),
+        "pk = 'a' AND " + " AND ".join(["(sk = x OR x = 2)"] * 60),
     ):
         with pytest.raises(ValidationError, match="Too many decomposed read operations"):
             plan_keys(where(condition), SCHEMA)

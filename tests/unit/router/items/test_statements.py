@@ -190,7 +190,7 @@ def test_so_many_columns_that_they_are_picked_by_the_router(hashed):
         ("pk = 'o' AND sk = 1 OR pk = 'p' AND sk = 2", "o1 p2"),
         ("pk = 'o' AND NOT sk = 1 OR pk = 'o' AND sk = 2", "o0 o2 o3 o4"),
         ("pk = 'o' OR pk = 'o' AND NOT sk = 1", "o0 o1 o2 o3 o4"),
-        ("pk = 'o' AND v = 'o1' OR pk = 'o' AND v = 'o2'", "o1 o2"),
+        ("pk = 'o' AND (v = 'o1' OR v = 'o2')", "o1 o2"),
     ],
 )
 def test_sort_keys(sorted_table, tail, expected):
@@ -571,6 +571,7 @@ def test_a_token_belongs_to_what_is_read(indexed):
         ("w = 'far' AND pk = 'o'", "w"),
         ("(pk = 'o' AND n > 1) AND (w = 'far' AND v = 'x')", "w"),
         ("pk IN ['o', 'p'] AND w IN ['far']", "w"),
+        ("(pk = 'o' OR pk = 'p') AND w = 'far'", "w"),
         ("pk = 'o' AND n BETWEEN 1 AND 9 AND begins_with(w.a, 'far') AND u = 1", "w, u"),
         ("pk = 'o' AND w IS MISSING", "w"),
         ("pk = 'o' AND w IS NOT MISSING", "w"),
@@ -599,7 +600,6 @@ ALL = "o0 o1 o2 o3 p0 p1 p2 p3"
         ("size(w) = 3 OR w.a.b = 1 OR contains(w, 'f') OR w IN ['far', v]", "", ALL),
         ("pk = 'o' AND w = 'far' OR pk = 'p'", "p0 p1 p2 p3", ALL),
         ("pk = 'o' AND n <> 77 AND w = 'far'", "", "o0 o1 o2 o3"),
-        ("(pk = 'o' OR pk = 'p') AND w = 'far'", "", ALL),
     ],
 )
 def test_what_an_index_does_not_project_is_absent_unless_fetched(indexed, where, expected, fetched):
