@@ -198,6 +198,11 @@ class Transactions:
             self.doubted_us,
         )
 
+    @property
+    def recovered_us(self) -> int:
+        """The time of the partition's last recovery; 0 if it had none."""
+        return max(self.doubted_us[1] - DOUBT_US, 0)
+
     def may_have_lost(self, decided_us: int, now_us: int) -> bool:
         """Whether a recovery may have cost the mark of a transaction that was decided then; 0: at an unknown time.
 

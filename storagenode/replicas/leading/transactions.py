@@ -423,6 +423,11 @@ class LeaderTransactions(EntryPart):
             if digest is not None:
                 known = digest == step.digest
                 return Reply(self._done_before(step.token)) if known else _OTHER_REQUEST, rests_on
+        if self._may_have_lost_decision(request, step):
+            # A coordinator that began anew would have the participants do their parts twice.
+            if step.token:
+                self.wanted.append(Remembered(step.token, NOT_WHOLE, anchor))
+            return _NOT_WHOLE, 0
         if (step.participants or step.kind == JOINT) and self._view.is_given_up(transaction):
             # Probe: a decision is refused because its transaction was given up.
             return Reply(_answer(CANCELLED)), self._given_up_number
@@ -442,6 +447,10 @@ class LeaderTransactions(EntryPart):
             changes.append(Remembered(step.token, step.digest, anchor))
         effect.transaction = changes or None
         return effect, rests_on
+
+    def _may_have_lost_decision(self, request: Write, step: TransactionStep) -> bool:
+        """Whether an earlier copy of a DECIDE may have been done in the entries that a recovery has lost."""
+        return request.is_repeated and 0 < step.oldest_mark_us <= self._view.recovered_us
 
     def _remembered(self, token: bytes, anchor: bytes) -> tuple[bytes | None, int]:
         """Digest of the request that was done under a token, and the proposal that says so."""

@@ -3,6 +3,7 @@
 from contextlib import contextmanager
 
 import pytest
+from msgspec.structs import replace
 
 import router.context
 from datamodel.items.key_encoding import table_id_of
@@ -12,13 +13,14 @@ from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.copies import contents
 from tests.simulation.groups.recovery.operator import lose_and_recover
-from tests.simulation.patching import mutated, nothing, yes
+from tests.simulation.patching import mutated, no, nothing, yes
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.late_copies.test_endings import ANCHOR, OTHER, THIRD, Scene
 
 NOBODY_ASKS = ((TransactionResolver, "look", nothing),)
 GONE_MEANS_DONE = (LeaderTransactions, "_was_committed", yes)
 OLD_MARKS_COUNT = (Node, "distrust_marks", nothing)
+UNKNOWN_MEANS_UNDECIDED = (LeaderTransactions, "_may_have_lost_decision", no)
 WARNING = "a transaction may be done in part"
 
 
@@ -141,6 +143,22 @@ def test_a_transaction_whose_decision_is_lost_is_not_acknowledged_but_can_be_rep
         assert scene.values() == [0, 0, 0]
         assert scene.release() == status
         assert (scene.repeat(), scene.values()) == (200, [1, 1, 1])
+
+
+@pytest.mark.parametrize(("bugs", "status"), [((), 500), ((UNKNOWN_MEANS_UNDECIDED,), 200)])
+def test_a_router_that_never_heard_of_a_lost_decision_does_not_begin_anew(tmp_path, bugs, status):
+    with outage(tmp_path, ANCHOR, *bugs) as scene:
+        scene.stop_one()
+        scene.begin_up_to(DECIDE)
+        ((request, on_answer, *rest),) = scene.held
+        scene.router.post(lambda: scene.send(request, nothing, *rest))
+        scene.run(0.1)
+        assert scene.values() == [1, 1, 1]
+        scene.recover()
+        scene.held = [(replace(request, is_repeated=True), on_answer, *rest)]
+        assert scene.release() == status
+        scene.run(1.0)
+        assert (scene.repeat(), scene.values()) == (status, [0, 1, 1])
 
 
 def test_a_mark_that_has_survived_is_committed_and_says_so_again_after_a_restart(tmp_path, caplog):
