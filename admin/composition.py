@@ -55,6 +55,7 @@ from datamodel.catalog.job_kinds import (
     JobKind,
 )
 from datamodel.catalog.rows import CATALOG_GROUP
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from proto.wire.features import USES_STRETCH
 from runtime.audit.setup import NO_AUDIT, AuditOptions
@@ -65,6 +66,7 @@ from runtime.process.access import AccessOptions, has_needed_key, may_be_ready
 from runtime.process.key_files import KeyPair
 from runtime.process.own_cluster import naming_run
 from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
+from runtime.process.role_metric import RoleMetric
 from runtime.settings import general as settings
 from runtime.settings.alarm_topics import parse_topics
 from runtime.settings.backups import (
@@ -222,6 +224,17 @@ class Admin:
         self._runner = JobRunner(catalog, self._job_handlers(), JobMetrics(platform.registry))
         self._acts = Gauge(
             "quorate_admin_acts", "1 while this admin holds the lease.", registry=platform.registry
+        )
+        Gauge(
+            "quorate_admin_acting_known",
+            "1 while this admin acts, or sees another renew the lease.",
+            registry=platform.registry,
+        ).set_function(lambda: self.lease.has_holder)
+        platform.registry.register(
+            RoleMetric(
+                "admin",
+                lambda: not (options.stretch_regions or stretch_regions(catalog.view.settings)),
+            )
         )
         quiet = Quiet(catalog, self._nodes, platform.now)
         self._loop = ReconcileLoop(catalog, context.acts, quiet, platform.registry)
@@ -388,6 +401,10 @@ class Admin:
             and not self._client.continuity.is_in_doubt
             and may_be_ready(self.auth_mode, self.keyring_watch)
         )
+
+    def cluster_id(self) -> str:
+        """Return the cluster's id; empty until a storage node has named it."""
+        return self._client.cluster_id
 
     def _may_act(self) -> bool:
         # The admin of `quorate local` cannot be a stray one, and its plain tables outlive a lost key.

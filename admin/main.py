@@ -160,7 +160,9 @@ async def _serve(flags: argparse.Namespace) -> None:
         return admin.is_ready and not stop.is_set()
 
     port = await admin.start()
-    observed = await serve_metrics(*parse_listen(flags.metrics_listen), is_ready)
+    observed = await serve_metrics(
+        *parse_listen(flags.metrics_listen), is_ready, cluster_id=admin.cluster_id
+    )
     log.info(
         "admin serves",
         extra={

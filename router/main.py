@@ -37,6 +37,7 @@ from runtime.process.memory_limits import memory_limit
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, set_scheduling
+from runtime.process.role_metric import RoleMetric
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
@@ -187,8 +188,11 @@ async def _serve(flags: argparse.Namespace) -> None:
     add_access_metrics(platform.registry, router.auth_mode, router.keyring_watch)
     _add_gauges(router, endpoints.http)
     platform.registry.register(router.metrics)
+    platform.registry.register(RoleMetric("router"))
 
-    observed = await serve_metrics(*parse_listen(flags.metrics_listen), is_ready)
+    observed = await serve_metrics(
+        *parse_listen(flags.metrics_listen), is_ready, cluster_id=lambda: router.client.cluster_id
+    )
     router.start()
     starting = [loop.create_task(router.catalog.ready()), loop.create_task(stop.wait())]
     await asyncio.wait(starting, timeout=START_WAIT_S, return_when=asyncio.FIRST_COMPLETED)

@@ -19,6 +19,7 @@ from runtime.cluster.catalog_view import RowChange
 from runtime.process.network import Listener
 from runtime.process.own_cluster import OwnClusterOnly
 from runtime.process.platform import Platform
+from runtime.process.role_metric import RoleMetric
 from runtime.process.tls.grpc_ports import GrpcPort
 from runtime.settings.addresses import format_address, parse_listen
 from storagenode.assembly.core import Core, LazyCluster
@@ -384,8 +385,13 @@ class StorageNode:
                 lambda: core.host.moment.elections,
             )
         )
+        platform.registry.register(RoleMetric("storagenode"))
         server = await platform.network.serve_metrics(
-            core.options.metrics_listen, self._is_ready, platform.registry, self.copies.are_whole
+            core.options.metrics_listen,
+            self._is_ready,
+            platform.registry,
+            self.copies.are_whole,
+            core.cluster_id,
         )
         self._servers.append(server)
         core.presence.metrics = server.address

@@ -29,6 +29,7 @@ over, and a refused write means that another admin has won.
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from typing import Final
 
@@ -93,12 +94,17 @@ class Lease:
         self._is_held = False
         self._held_before = False
         self._seen_version = -1
-        self._seen_at = 0.0
+        self._seen_at = -math.inf
 
     @property
     def is_held(self) -> bool:
         """Whether this admin may act now."""
         return self._is_held and self._now() < self._valid_until
+
+    @property
+    def has_holder(self) -> bool:
+        """Whether this admin acts, or has seen another one renew the lease within its duration."""
+        return self.is_held or self._now() - self._seen_at < self._duration_s
 
     async def run(self) -> None:
         """Compete for the lease, and renew it, until cancelled."""

@@ -15,10 +15,10 @@ from cli.local.cluster_file import ClusterFileError, read_cluster_file
 
 _METRICS_BYTES_MAX: Final = 64 << 20
 """Several times the metrics of a storage node with thousands of replicas."""
-_NUMBER: Final = rb" ([0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]{1,2})?)$"
-_CPU: Final = re.compile(rb"^process_cpu_seconds_total" + _NUMBER, re.MULTILINE)
-_STARTED: Final = re.compile(rb"^process_start_time_seconds" + _NUMBER, re.MULTILINE)
-_CALLS: Final = re.compile(rb"^quorate_router_requests_total\{.*\}" + _NUMBER, re.MULTILINE)
+_SAMPLE: Final = rb"(?:\{.*\})? ([0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]{1,2})?)$"
+_CPU: Final = re.compile(rb"^process_cpu_seconds_total" + _SAMPLE, re.MULTILINE)
+_STARTED: Final = re.compile(rb"^process_start_time_seconds" + _SAMPLE, re.MULTILINE)
+_CALLS: Final = re.compile(rb"^quorate_router_requests_total" + _SAMPLE, re.MULTILINE)
 CPU_S_MIN: Final = 0.5
 """The least CPU time that is a measurement. The system counts each process's in steps of 10 ms."""
 

@@ -1,5 +1,8 @@
 # Alert rules to start from. Their thresholds are meant for clusters on local SSDs.
 #
+# One Prometheus may scrape several clusters, or only one region's share of a stretch cluster. So every aggregation and
+# every match keeps the label cluster_id, and no rule depends on seeing all members of a group.
+#
 # Each rule names its entry of the runbook by a path in Quorate's repository. docs/run/production.md has a command that
 # puts the address of your copy of the repository in front of these paths, so that notifications have links.
 groups:
@@ -13,31 +16,36 @@ groups:
           runbook_url: docs/run/runbook.md#quorateprocessdown
           summary: "{{ $labels.job }} {{ $labels.instance }} does not answer"
       # Prometheus has no target, and so no `up`, for a pod without an address. The next three rules fire for those.
+      # A role is missing if a process of the cluster says that it needs one, or if it was there in the last hour.
       - alert: QuorateJobAbsent
         expr: >-
-          (count by (job) (up{job=~"storagenode|router|admin"})
-          or 0 * absent(up{job="storagenode"}) or 0 * absent(up{job="router"}) or 0 * absent(up{job="admin"})) == 0
+          (max by (cluster_id, job) (label_replace(
+          quorate_process_role{cluster_id!="", job=~"storagenode|router|admin"}
+          or 0 * (max_over_time(quorate_process_role{cluster_id!=""}[1h]) > 0), "job", "$1", "role", "(.+)"))
+          or on (job) 0 * absent(up{job="storagenode"})) == 0
         for: 1m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratejobabsent
-          summary: "Prometheus finds no {{ $labels.job }} at all; on Kubernetes, look for pods that are Pending"
+          summary: "no {{ $labels.job }} of the cluster answers Prometheus; on Kubernetes, look for pods that are Pending"
       - alert: QuorateNoActingAdmin
-        expr: (max(quorate_admin_acts) or vector(0)) == 0
+        expr: max by (cluster_id) (quorate_admin_acting_known) == 0
         for: 2m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratenoactingadmin
           summary: "no admin acts: nothing is repaired, and the rules on nodes, archives and lost replicas cannot fire"
       - alert: QuorateNodeUnreachable
-        expr: max by (node, zone) (quorate_admin_node_unreachable) > 0
+        expr: max by (cluster_id, node, zone) (quorate_admin_node_unreachable) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratenodeunreachable
           summary: "storage node {{ $labels.node }} in {{ $labels.zone }} does not answer the admin"
       - alert: QuoratePartitionWithoutLeader
-        expr: sum by (group) (quorate_storagenode_raft_role{role="leader"}) == 0
+        expr: >-
+          max by (cluster_id, group) (quorate_storagenode_raft_role{role="leader"})
+          + min by (cluster_id, group) (quorate_storagenode_raft_has_leader) == 0
         for: 30s
         labels: {severity: page}
         annotations:
@@ -66,7 +74,7 @@ groups:
           runbook_url: docs/run/runbook.md#quoratedeletionspaused
           summary: "time to live and retention are still paused on {{ $labels.job }} {{ $labels.instance }}"
       - alert: QuorateStampsAhead
-        expr: max(quorate_storagenode_stamps_ahead_seconds) > 65
+        expr: max by (cluster_id) (quorate_storagenode_stamps_ahead_seconds) > 65
         for: 2m
         labels: {severity: page}
         annotations:
@@ -74,8 +82,8 @@ groups:
           summary: "changes are stamped {{ $value | humanizeDuration }} ahead: restores to a named time are refused"
       - alert: QuorateServerErrors
         expr: >-
-          sum(rate(quorate_router_requests_total{status=~"5.."}[5m]))
-          / sum(rate(quorate_router_requests_total[5m])) > 0.01
+          sum by (cluster_id) (rate(quorate_router_requests_total{status=~"5.."}[5m]))
+          / sum by (cluster_id) (rate(quorate_router_requests_total[5m])) > 0.01
         for: 5m
         labels: {severity: page}
         annotations:
@@ -84,8 +92,8 @@ groups:
       # Clients see throttling in both of the next two cases, but the remedies differ.
       - alert: QuorateOverloaded
         expr: >-
-          sum(rate(quorate_router_overload_refusals_total[2m]))
-          / sum(rate(quorate_router_requests_total[2m])) > 0.01
+          sum by (cluster_id) (rate(quorate_router_overload_refusals_total[2m]))
+          / sum by (cluster_id) (rate(quorate_router_requests_total[2m])) > 0.01
         for: 5m
         labels: {severity: page}
         annotations:
@@ -93,8 +101,8 @@ groups:
           summary: "{{ $value | humanizePercentage }} of requests are refused for overload: add machines, or send less"
       - alert: QuorateTableThrottled
         expr: >-
-          sum by (table, index, kind) (rate(quorate_router_throttled_requests_total[2m])
-          and on (instance) quorate_router_throughput_enforced == 1) > 1
+          sum by (cluster_id, table, index, kind) (rate(quorate_router_throttled_requests_total[2m])
+          and on (cluster_id, instance) quorate_router_throughput_enforced == 1) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -109,14 +117,12 @@ groups:
           runbook_url: docs/run/runbook.md#quoraterequestsqueue
           summary: "requests wait {{ $value | humanizeDuration }} in {{ $labels.instance }}: the cluster is at its capacity"
       - alert: QuorateReplicaBehind
-        expr: >-
-          max by (group) (quorate_storagenode_raft_commit_index)
-          - min by (group) (quorate_storagenode_raft_applied_index) > 10000
+        expr: quorate_storagenode_entries_behind > 10000
         for: 5m
         labels: {severity: ticket}
         annotations:
           runbook_url: docs/run/runbook.md#quoratereplicabehind
-          summary: "a replica of partition group {{ $labels.group }} is {{ $value }} entries behind"
+          summary: "a replica on {{ $labels.instance }} is {{ $value }} entries behind"
       - alert: QuorateDiskHangs
         expr: quorate_storagenode_stalled > 0
         for: 30s
@@ -140,7 +146,7 @@ groups:
           summary: "{{ $labels.instance }} is unfit to lead; `quorate status` says why"
       - alert: QuorateSlowSync
         expr: >-
-          histogram_quantile(0.99, sum by (instance, le)
+          histogram_quantile(0.99, sum by (cluster_id, instance, le)
           (rate(quorate_storagenode_log_sync_seconds_bucket[5m]))) > 0.05
         for: 10m
         labels: {severity: ticket}
@@ -167,35 +173,35 @@ groups:
           runbook_url: docs/run/runbook.md#quoratestalerouter
           summary: "{{ $labels.instance }} does not hear from the catalog and works with an old map"
       - alert: QuorateLostReplicas
-        expr: max(quorate_admin_replicas_lost) > 0
+        expr: max by (cluster_id) (quorate_admin_replicas_lost) > 0
         for: 15m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratelostreplicas
           summary: "{{ $value }} replicas are on disks that are gone: one more loss may stop their partitions"
       - alert: QuorateIndexBehind
-        expr: max(quorate_storagenode_index_backlog) > 20000
+        expr: max by (cluster_id) (quorate_storagenode_index_backlog) > 20000
         for: 2m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quorateindexbehind
           summary: "a global index is {{ $value }} changes behind its table: at --index-backlog-max writes are refused"
       - alert: QuorateWritesRefusedForIndexes
-        expr: sum(rate(quorate_storagenode_writes_throttled_by_indexes_total[5m])) > 0
+        expr: sum by (cluster_id) (rate(quorate_storagenode_writes_throttled_by_indexes_total[5m])) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratewritesrefusedforindexes
           summary: "writes are refused because a global index of their table is too far behind"
       - alert: QuorateRegionBehind
-        expr: max by (table, region) (quorate_storagenode_replication_pending_seconds) > 60
+        expr: max by (cluster_id, table, region) (quorate_storagenode_replication_pending_seconds) > 60
         for: 2m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quorateregionbehind
           summary: "region {{ $labels.region }} lacks changes of table {{ $labels.table }} for {{ $value | humanizeDuration }}"
       - alert: QuorateRegionWillBeCopied
-        expr: max by (table, region) (quorate_storagenode_replication_pending_changes) > 1000000
+        expr: max by (cluster_id, table, region) (quorate_storagenode_replication_pending_changes) > 1000000
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -204,63 +210,63 @@ groups:
             region {{ $labels.region }} lacks {{ $value }} changes of table {{ $labels.table }}: a partition that has more than
             --region-backlog-max of them drops them, and a repair brings the items
       - alert: QuorateReplicaOutOfService
-        expr: max by (table, region, state) (quorate_admin_replica_state{state=~"failed|stale|stranded"}) > 0
+        expr: max by (cluster_id, table, region, state) (quorate_admin_replica_state{state=~"failed|stale|stranded"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratereplicaoutofservice
           summary: "table {{ $labels.table }} in region {{ $labels.region }} is {{ $labels.state }}, and serves nothing as a replica"
       - alert: QuorateReplicaUnproven
-        expr: max by (table, region) (quorate_admin_replica_state{state=~"unproven|repairing|filling|leaving"}) > 0
+        expr: max by (cluster_id, table, region) (quorate_admin_replica_state{state=~"unproven|repairing|filling|leaving"}) > 0
         for: 360m
         labels: {severity: ticket}
         annotations:
           runbook_url: docs/run/runbook.md#quoratereplicaunproven
           summary: "table {{ $labels.table }} in region {{ $labels.region }} has not been proven for six hours; `quorate regions` says why"
       - alert: QuorateProofTooOld
-        expr: max by (table, region) (quorate_admin_replica_proof_age_seconds) > 172800
+        expr: max by (cluster_id, table, region) (quorate_admin_replica_proof_age_seconds) > 172800
         for: 10m
         labels: {severity: ticket}
         annotations:
           runbook_url: docs/run/runbook.md#quorateprooftooold
           summary: "table {{ $labels.table }} in region {{ $labels.region }} was last proven complete {{ $value | humanizeDuration }} ago"
       - alert: QuorateRegionsDisagree
-        expr: max by (table, region) (quorate_admin_replica_disagreement_seconds) > 300
+        expr: max by (cluster_id, table, region) (quorate_admin_replica_disagreement_seconds) > 300
         for: 2m
         labels: {severity: ticket}
         annotations:
           runbook_url: docs/run/runbook.md#quorateregionsdisagree
           summary: "table {{ $labels.table }} in region {{ $labels.region }} has had other settings or members for {{ $value | humanizeDuration }}"
       - alert: QuorateDeletionsNearBound
-        expr: max by (table, region) (quorate_admin_replica_deletion_ratio) > 0.75
+        expr: max by (cluster_id, table, region) (quorate_admin_replica_deletion_ratio) > 0.75
         for: 5m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratedeletionsnearbound
           summary: "table {{ $labels.table }} in region {{ $labels.region }} is at {{ $value | humanizePercentage }} of --region-deletions-max, at which deletes are refused"
       - alert: QuorateStretchClusterUnreachable
-        expr: max(quorate_admin_stretch_unreachable) > 0
+        expr: max by (cluster_id) (quorate_admin_stretch_unreachable) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratestretchclusterunreachable
           summary: "this region reaches no majority of the stretch cluster, so strong tables refuse writes and strong reads here"
       - alert: QuorateConversionPaused
-        expr: max(quorate_admin_conversions_paused) > 0
+        expr: max by (cluster_id) (quorate_admin_conversions_paused) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quorateconversionpaused
           summary: "a table takes no writes, because its conversion to or from a strong table cannot finish; `quorate status` says why"
       - alert: QuorateStrongTableTrouble
-        expr: max(quorate_admin_stretch_troubles) > 0
+        expr: max by (cluster_id) (quorate_admin_stretch_troubles) > 0
         for: 5m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratestrongtabletrouble
           summary: "this region and the stretch cluster disagree; `quorate status` says about what"
       - alert: QuorateArchiveBehind
-        expr: max by (table) (quorate_admin_archive_lag_seconds) > 60
+        expr: max by (cluster_id, table) (quorate_admin_archive_lag_seconds) > 60
         for: 2m
         labels: {severity: page}
         annotations:
@@ -273,13 +279,13 @@ groups:
           runbook_url: docs/run/runbook.md#quoratearchivegap
           summary: "an archive had to begin anew, and some time cannot be restored; the admin's log names the table"
       - alert: QuorateBackupNotRestorable
-        expr: max(quorate_backup_verification_failures) > 0
+        expr: max by (cluster_id) (quorate_backup_verification_failures) > 0
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratebackupnotrestorable
           summary: "{{ $value }} tables or backups could not be read back from the store; `quorate backups verify` says which, and why"
       - alert: QuorateBackupScheduleFailing
-        expr: max(quorate_admin_backup_schedule_failing) > 0
+        expr: max by (cluster_id) (quorate_admin_backup_schedule_failing) > 0
         for: 30m
         labels: {severity: page}
         annotations:
@@ -287,7 +293,7 @@ groups:
           summary: "scheduled cluster backups are not made, verified or deleted; the acting admin's log says why"
       - alert: QuorateLimitNear
         expr: >-
-          max by (limit) (quorate_admin_limit_used_ratio
+          max by (cluster_id, limit) (quorate_admin_limit_used_ratio
           or label_replace(quorate_storagenode_item_collection_used_ratio, "limit", "item_collection_bytes", "", "")) >= 0.8
         for: 10m
         labels: {severity: ticket}
@@ -302,21 +308,21 @@ groups:
           runbook_url: docs/run/runbook.md#quoratediskfillingup
           summary: "at the pace of the last day, the disk of {{ $labels.instance }} is full within a week"
       - alert: QuorateKeyServiceAway
-        expr: max(quorate_admin_table_keys_unchecked) > 0
+        expr: max by (cluster_id) (quorate_admin_table_keys_unchecked) > 0
         for: 10m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratekeyserviceaway
           summary: "a key service does not answer, and {{ $value }} tables stop when the grace ends; `quorate encryption` says why"
       - alert: QuorateTableKeyRefused
-        expr: max(quorate_admin_table_keys_refused) > 0
+        expr: max by (cluster_id) (quorate_admin_table_keys_refused) > 0
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratetablekeyrefused
           summary: "{{ $value }} tables do not serve, because their KMS keys cannot be used; `quorate encryption` names them"
       # Also a trigger that waits, that no admin runs, or whose stream has ended.
       - alert: QuorateTriggerHeldUp
-        expr: max by (table, target) (quorate_trigger_failing) > 0 or max by (table, target) (quorate_trigger_lag_seconds unless on (trigger) quorate_trigger_disabled > 0) > 600
+        expr: max by (cluster_id, table, target) (quorate_trigger_failing) > 0 or max by (cluster_id, table, target) (quorate_trigger_lag_seconds unless on (cluster_id, trigger) quorate_trigger_disabled > 0) > 600
         for: 5m
         labels: {severity: page}
         annotations:
@@ -324,20 +330,20 @@ groups:
           summary: "changes of {{ $labels.table }} do not reach {{ $labels.target }} in time; `quorate triggers` says why"
       # Also a mapping that is disabled. Destinations have no retention.
       - alert: QuorateTriggerNearsRetention
-        expr: max by (trigger, table, target) (quorate_trigger_lag_seconds / quorate_trigger_retention_seconds) > 0.5
+        expr: max by (cluster_id, trigger, table, target) (quorate_trigger_lag_seconds / quorate_trigger_retention_seconds) > 0.5
         for: 5m
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratetriggernearsretention
           summary: "changes of {{ $labels.table }} have waited for {{ $labels.target }} for half of the time for which they are kept"
       - alert: QuorateTriggerGaveUp
-        expr: max by (trigger, table, target) (increase(quorate_trigger_given_up_total[15m])) > 0
+        expr: max by (cluster_id, trigger, table, target) (increase(quorate_trigger_given_up_total[15m])) > 0
         labels: {severity: page}
         annotations:
           runbook_url: docs/run/runbook.md#quoratetriggergaveup
           summary: "changes of {{ $labels.table }} will never reach {{ $labels.target }}; `quorate triggers {{ $labels.trigger }}` names them"
       - alert: QuorateOldTransaction
-        expr: max(quorate_storagenode_transaction_age_seconds) > 10
+        expr: max by (cluster_id) (quorate_storagenode_transaction_age_seconds) > 10
         for: 1m
         labels: {severity: page}
         annotations:
@@ -346,7 +352,7 @@ groups:
       # Tools renew with a third of the lifetime left, which for a short-lived certificate is only days.
       - alert: QuorateCertificateExpiresSoon
         expr: >-
-          min by (job, use, certificate) (quorate_tls_certificate_days_left
+          min by (cluster_id, job, use, certificate) (quorate_tls_certificate_days_left
           unless quorate_tls_certificate_remaining_seconds > quorate_tls_certificate_lifetime_seconds / 4) < 21
         for: 10m
         labels: {severity: ticket}
@@ -355,7 +361,7 @@ groups:
           summary: "{{ $labels.use }} certificate ({{ $labels.certificate }}) of {{ $labels.job }} expires in {{ $value | humanize }} days"
       - alert: QuorateCertificateExpires
         expr: >-
-          min by (job, use, certificate) (quorate_tls_certificate_days_left
+          min by (cluster_id, job, use, certificate) (quorate_tls_certificate_days_left
           unless quorate_tls_certificate_remaining_seconds > quorate_tls_certificate_lifetime_seconds / 12) < 7
         for: 10m
         labels: {severity: page}

@@ -23,5 +23,8 @@ scrape_configs:
         target_label: job
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: instance
+      # Pods of several clusters have the same names.
+      - source_labels: [__meta_kubernetes_namespace]
+        target_label: namespace
       - source_labels: [__meta_kubernetes_pod_label_quorate_az]
         target_label: az

@@ -93,9 +93,10 @@ class MemoryNetwork:
         is_ready: Callable[[], bool],
         registry: CollectorRegistry,
         has_copies: Callable[[], bool],
+        cluster_id: Callable[[], str],
     ) -> Listener:
         """Serve nothing: no scraper can reach this network."""
-        del is_ready, registry, has_copies
+        del is_ready, registry, has_copies, cluster_id
         return Listener(address, lambda: None)
 
 

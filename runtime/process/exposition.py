@@ -44,10 +44,13 @@ def lazily(family: Family, make: Callable[[], Iterator[Sample | None]]) -> Famil
     return family
 
 
-def exposition(registry: CollectorRegistry) -> Iterator[str]:
+def exposition(registry: CollectorRegistry, cluster_id: str = "") -> Iterator[str]:
     """The text that `prometheus_client.generate_latest` makes, in pieces of up to two lines. Names of metrics and
     labels are letters, digits and underscores.
+
+    A `cluster_id` becomes the first label of every sample, since one Prometheus may scrape several clusters.
     """
+    common = [f'cluster_id="{_escaped(cluster_id)}"'] if cluster_id else []
     for metric in registry.collect():
         name = metric.name + _NAME_ENDS.get(metric.type, "")
         yield _head(name, metric, _TEXT_TYPES.get(metric.type, metric.type))
@@ -58,9 +61,9 @@ def exposition(registry: CollectorRegistry) -> Iterator[str]:
             if sample is None:
                 yield ""
             elif sample.name in own:
-                others.setdefault(sample.name, []).append(_line(sample))
+                others.setdefault(sample.name, []).append(_line(sample, common))
             else:
-                yield _line(sample)
+                yield _line(sample, common)
         for other, lines in sorted(others.items()):
             yield _head(other, metric, "gauge")
             yield from lines
@@ -71,11 +74,9 @@ def _head(name: str, metric: Metric, kind: str) -> str:
     return f"# HELP {name} {text}\n# TYPE {name} {kind}\n"
 
 
-def _line(sample: Sample) -> str:
-    labels = ""
-    if sample.labels:
-        pairs = [f'{name}="{_escaped(text)}"' for name, text in sorted(sample.labels.items())]
-        labels = f"{{{','.join(pairs)}}}"
+def _line(sample: Sample, common: list[str]) -> str:
+    pairs = common + [f'{name}="{_escaped(text)}"' for name, text in sorted(sample.labels.items())]
+    labels = f"{{{','.join(pairs)}}}" if pairs else ""
     value = floatToGoString(sample.value)  # type: ignore[no-untyped-call]
     return f"{sample.name}{labels} {value}\n"
 

@@ -38,6 +38,7 @@ class Network(Protocol):
         is_ready: Callable[[], bool],
         registry: CollectorRegistry,
         has_copies: Callable[[], bool],
+        cluster_id: Callable[[], str],
     ) -> Listener:
         """Serve metrics and health. Raises `OSError` if the address cannot be used."""
 
@@ -81,10 +82,13 @@ class TcpNetwork:
         is_ready: Callable[[], bool],
         registry: CollectorRegistry,
         has_copies: Callable[[], bool],
+        cluster_id: Callable[[], str],
     ) -> Listener:
         """Serve `/metrics`, `/healthz` and `/readyz` over HTTP."""
         return _listener(
-            await serve_metrics(*parse_listen(address), is_ready, registry, has_copies)
+            await serve_metrics(
+                *parse_listen(address), is_ready, registry, has_copies, cluster_id=cluster_id
+            )
         )
 
 

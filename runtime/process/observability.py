@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import logging
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, CollectorRegistry
 
@@ -35,6 +35,8 @@ async def serve_metrics(
     readiness: Callable[[], bool],
     registry: CollectorRegistry = REGISTRY,
     has_copies: Callable[[], bool] = lambda: True,
+    *,
+    cluster_id: Callable[[], str],
 ) -> asyncio.Server:
     """Serve `/metrics`, `/healthz` (200 while the loop turns) and `/readyz` (200 or 503) over HTTP/1.1.
 
@@ -49,9 +51,14 @@ async def serve_metrics(
         readiness: Whether the process can do its work now.
         registry: What `/metrics` shows.
         has_copies: Whether a storage node has all its copies. `/readyz?exclude=copies` does not ask that.
+        cluster_id: Returns the id that every series is labelled with; empty while the process knows no cluster.
     """
     connections = 0
     writing = asyncio.Lock()
+
+    async def metrics() -> list[bytes]:
+        async with writing:
+            return await _metrics(registry, cluster_id())
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         nonlocal connections
@@ -65,7 +72,7 @@ async def serve_metrics(
             if is_loopback(host) and not _has_private_host(head):
                 answer = _answer("403 Forbidden", b"use this port's IP address, or localhost\n")
             else:
-                answer = await _respond(head, readiness, has_copies, registry, writing)
+                answer = await _respond(head, readiness, has_copies, metrics)
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 for piece in answer:
                     writer.write(piece)
@@ -102,8 +109,7 @@ async def _respond(
     head: bytes,
     readiness: Callable[[], bool],
     has_copies: Callable[[], bool],
-    registry: CollectorRegistry,
-    writing: asyncio.Lock,
+    metrics: Callable[[], Awaitable[list[bytes]]],
 ) -> list[bytes]:
     words = head.split(b"\r\n", 1)[0].split(b" ")
     if len(words) != 3 or not words[2].startswith(b"HTTP/1."):
@@ -115,8 +121,7 @@ async def _respond(
     path, _, query = target.partition(b"?")
     match path:
         case b"/metrics":
-            async with writing:
-                body = await _metrics(registry)
+            body = await metrics()
             return _answer("200 OK", *body, content_type=CONTENT_TYPE_LATEST, with_body=with_body)
         case b"/healthz":
             return _answer("200 OK", b"ok\n", with_body=with_body)
@@ -128,12 +133,12 @@ async def _respond(
             return _answer("404 Not Found", b"/metrics, /healthz or /readyz\n", with_body=with_body)
 
 
-async def _metrics(registry: CollectorRegistry) -> list[bytes]:
+async def _metrics(registry: CollectorRegistry, cluster_id: str) -> list[bytes]:
     """The text in pieces of about `PIECE_BYTES`: to join megabytes at once would be a long turn."""
     now = asyncio.get_running_loop().time
     pieces, piece = [], bytearray()
     turn_ends = now() + TURN_S
-    for line in exposition(registry):
+    for line in exposition(registry, cluster_id):
         piece += line.encode()
         if len(piece) >= PIECE_BYTES:
             pieces.append(bytes(piece))

@@ -16,7 +16,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
-from raft.group import GroupId, LogStorage, Role
+from raft.group import GroupId, GroupStatus, LogStorage, Role
 from runtime.process.exposition import lazily
 from storagenode.engines.cold_reads.threads import Lane
 from storagenode.engines.cold_reads.waits import DiskWaits
@@ -245,6 +245,9 @@ class NodeCollector(Collector):
 
         text = "1 for the role that the replica has."
         yield lazily(GaugeMetricFamily(f"{_PREFIX}raft_role", text), roles)
+        yield per_replica(
+            "raft_has_leader", "1 while the replica knows who leads.", self._knows_leader
+        )
         yield per_replica("raft_term", "Current term.", lambda r: of_raft(r, "term"))
         yield per_replica(
             "raft_commit_index",
@@ -279,6 +282,29 @@ class NodeCollector(Collector):
         yield per_replica(
             "partition_size_bytes", "Size of the partition's items.", lambda r: r.size_bytes
         )
+
+    def _knows_leader(self, replica: Replica) -> bool:
+        """Whether the replica knows its leader. One that trails its shared group goes by that group's."""
+        if replica.status.leader is not None:
+            return True
+        log = self._node.groups.logs.get(replica.group_id)
+        home = None if log is None else log.home
+        return home is not None and home.leader is not None and home.role is not Role.LEADER
+
+    def _entries_behind(self) -> Metric:
+        """The longest lag of a replica or a shared group here, behind what its leader has named as committed."""
+
+        def lag(status: GroupStatus, applied: int) -> int:
+            return max(status.commit_index, status.leader_commit_index, applied) - applied
+
+        def of_replica(replica: Replica) -> int:
+            is_open = self._node.replicas.get(replica.group_id) is replica
+            return lag(replica.status.group.status(), replica.applied_index) if is_open else 0
+
+        shared = (each.raft.status() for each in self._node.groups.shared.values() if each.is_used)
+        longest = max((lag(each, each.applied_index) for each in shared), default=0)
+        text = "Committed log entries that the replica which is most behind has yet to apply."
+        return self._of_all(gauge("entries_behind", text, longest), of_replica, max)
 
     def _whole_node(self) -> Iterator[Metric]:
         fsync = HistogramMetricFamily(
@@ -322,6 +348,7 @@ class NodeCollector(Collector):
             "Closed replicas whose data is being deleted.",
             self._node.deleting,
         )
+        yield self._entries_behind()
         yield gauge("pages_waiting", "Query pages waiting for a turn.", self._node.scans.pages)
         yield self._of_all(
             gauge("replicas_out_of_service", "Replicas that found their data damaged.", 0),

@@ -6,6 +6,7 @@ fault is done with what that file says (pid, argv, env, cwd), as a user's own sc
 
 import json
 import os
+import re
 import secrets
 import signal
 import ssl
@@ -38,8 +39,16 @@ def wait_until(condition: Callable[[], T], timeout_s: float, what: str, every_s:
         time.sleep(every_s)
 
 
+def without_cluster_id(metrics: str) -> str:
+    """Take the label `cluster_id` out of a page of metrics."""
+    return re.sub(r'\{cluster_id="[^"]*"\}|(?<=\{)cluster_id="[^"]*",', "", metrics)
+
+
 def http_get(url: str, timeout_s: float = 2.0) -> tuple[int, str]:
-    """Status and body; status 0 when nothing answers. For https it trusts AWS_CA_BUNDLE, as boto3 does."""
+    """Status and body; status 0 when nothing answers. For https it trusts AWS_CA_BUNDLE, as boto3 does.
+
+    Metrics come without the label `cluster_id`, which all series of a page share, so that tests can spell the rest.
+    """
     opener = _without_proxy
     if url.startswith("https:"):
         trust = ssl.create_default_context(cafile=os.environ.get("AWS_CA_BUNDLE"))
@@ -48,7 +57,7 @@ def http_get(url: str, timeout_s: float = 2.0) -> tuple[int, str]:
         )
     try:
         with opener.open(url, timeout=timeout_s) as response:
-            return response.status, response.read().decode()
+            return response.status, without_cluster_id(response.read().decode())
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode(errors="replace")

@@ -34,6 +34,7 @@ from proto.wire.messages import (
 from proto.wire.places import ReplicaAddress
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.environment import LoopEnvironment, tcp_dial
+from tests.cluster.harness import without_cluster_id
 
 ROOT = Path(__file__).resolve().parents[2]
 GROUP, TABLE = 1, 300
@@ -92,7 +93,7 @@ class StorageNodes:
             return 0.0
         values = [
             float(line.split()[-1])
-            for line in text.splitlines()
+            for line in without_cluster_id(text).splitlines()
             if line.startswith(f"quorate_storagenode_{metric} ")
         ]
         return values[0] if values else 0.0

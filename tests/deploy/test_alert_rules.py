@@ -1,13 +1,12 @@
 """When the rules of alerts.yml ring, and what the panels "down" show, by `promtool test rules`."""
 
-import re
 import subprocess
 
 import pytest
 import yaml
 
 from admin.control.regions import verdicts
-from tests.local.traces.queries import DASHBOARDS, RULES, panel_queries
+from tests.local.traces.queries import DASHBOARDS, RULES, filled, panel_queries
 
 pytestmark = pytest.mark.needs("promtool")
 
@@ -16,19 +15,59 @@ MINUTES = 40
 GONE = None
 """In place of a value: the series ends after a minute, as that of a pod that has lost its address."""
 
-STORAGE = [f'up{{job="storagenode", instance="s{n}", az="az{n}"}}' for n in (1, 2, 3)]
-ROUTER, ADMIN = 'up{job="router", instance="r"}', 'up{job="admin", instance="a"}'
-ACTS = 'quorate_admin_acts{job="admin"}'
+
+def process(role, instance, *needed):
+    """The series of a process that answers: Prometheus' own, and those that say which roles its cluster has."""
+    target = f'job="{role}", instance="{instance}"'
+    roles = {role, "storagenode", "admin", *needed}
+    return {f"up{{{target}}}": 1} | {
+        f'quorate_process_role{{{target}, role="{each}"}}': int(each == role) for each in roles
+    }
+
+
+def gone(*processes):
+    """The changes when Prometheus no longer has these targets."""
+    return {name: GONE for each in processes for name in each}
+
+
+def replica(instance, *, leads=0, has_leader=1):
+    """The series of a replica of the catalog."""
+    labels = f'instance="{instance}", group="0"'
+    return {
+        f'quorate_storagenode_raft_role{{{labels}, role="leader"}}': leads,
+        f"quorate_storagenode_raft_has_leader{{{labels}}}": has_leader,
+    }
+
+
+S1, S2, S3 = (
+    process("storagenode", f"s{n}") | replica(f"s{n}", leads=int(n == 3)) for n in (1, 2, 3)
+)
+ROUTER = process("router", "r")
+ACTING_KNOWN = 'quorate_admin_acting_known{job="admin"}'
 UNREACHABLE = [f'quorate_admin_node_unreachable{{node="s{n}", zone="az{n}"}}' for n in (1, 2, 3)]
-HEALTHY = dict.fromkeys((*STORAGE, ROUTER, ADMIN, ACTS), 1) | dict.fromkeys(UNREACHABLE, 0)
-NO_ADMIN = dict.fromkeys((ACTS, *UNREACHABLE), GONE)
+ADMIN = process("admin", "a", "router") | {ACTING_KNOWN: 1} | dict.fromkeys(UNREACHABLE, 0)
+HEALTHY = S1 | S2 | S3 | ROUTER | ADMIN
 
 
-def check(folder, changes, expected, at="12m", minutes=MINUTES):
-    """Run promtool on a healthy cluster's series with these changes. `expected` has samples by expression."""
+def of_cluster(cluster, name):
+    """The series as Prometheus has it from a namespace. Its own `up` has no cluster."""
+    metric, _, labels = name.removesuffix("}").partition("{")
+    added = f'namespace="{cluster}"' + ("" if metric == "up" else f', cluster_id="{cluster}"')
+    return f"{metric}{{{added}, {labels}}}"
+
+
+def check(folder, changes, expected, at="12m", minutes=MINUTES, base=HEALTHY, neighbour=HEALTHY):
+    """Run promtool on a cluster's series with these changes. `expected` has samples by expression.
+
+    A healthy neighbour with the same names is at the same Prometheus. It must neither hide an alert nor get one.
+    """
     inputs = [
-        {"series": name, "values": "1 1 stale" if value is GONE else f"{value}+0x{minutes}"}
-        for name, value in (HEALTHY | changes).items()
+        {
+            "series": of_cluster(cluster, name),
+            "values": f"{base[name]}+0x1 stale" if value is GONE else f"{value}+0x{minutes}",
+        }
+        for cluster, series in (("ours", base | changes), ("neighbour", neighbour))
+        for name, value in series.items()
     ]
     expressions = [
         {
@@ -48,34 +87,72 @@ def check(folder, changes, expected, at="12m", minutes=MINUTES):
 
 
 def ringing(*names):
-    """The expectation that these alerts fire, and no others."""
-    samples = {f'{{alertname="Quorate{name}"}}': 1 for name in names}
-    return {'group by (alertname) (ALERTS{alertstate="firing"})': samples}
+    """The expectation that these alerts fire for our cluster, and no others."""
+    cluster = dict.fromkeys(names, ', cluster_id="ours"') | {"ProcessDown": ""}
+    samples = {f'{{alertname="Quorate{name}"{cluster[name]}}}': 1 for name in names}
+    return {'group by (alertname, cluster_id) (ALERTS{alertstate="firing"})': samples}
 
 
-def first_panel(dashboard, value):
-    expression = panel_queries(DASHBOARDS[dashboard])[0].expression
-    return {re.sub(r"\$\w+", ".*", expression): {"{}": value}}
+def panel(dashboard, value, number=0, cluster="ours"):
+    expression = panel_queries(DASHBOARDS[dashboard])[number].expression
+    return {filled(expression, {"cluster": cluster}): {"{}": value}}
+
+
+S1_SILENT = gone(S1) | {'up{job="storagenode", instance="s1"}': 0}
 
 
 @pytest.mark.parametrize(
     ("changes", "alerts", "processes_down", "nodes_down"),
     [
         ({}, [], 0, 0),
-        ({STORAGE[0]: 0, UNREACHABLE[0]: 1}, ["ProcessDown", "NodeUnreachable"], 1, 1),
-        ({STORAGE[0]: GONE, UNREACHABLE[0]: 1}, ["NodeUnreachable"], 1, 1),
-        ({ROUTER: GONE}, ["JobAbsent"], 1, 0),
-        ({ADMIN: GONE} | NO_ADMIN, ["JobAbsent", "NoActingAdmin"], 1, 0),
-        ({ACTS: 0}, ["NoActingAdmin"], 0, 0),
-        (dict.fromkeys(STORAGE, GONE) | NO_ADMIN, ["JobAbsent", "NoActingAdmin"], 1, 1),
+        (S1_SILENT, ["ProcessDown"], 1, 1),
+        (S1_SILENT | {UNREACHABLE[0]: 1}, ["ProcessDown", "NodeUnreachable"], 1, 1),
+        (gone(S1) | {UNREACHABLE[0]: 1}, ["NodeUnreachable"], 1, 1),
+        (gone(ROUTER), ["JobAbsent"], 1, 0),
+        (gone(ADMIN), ["JobAbsent"], 1, 0),
+        ({ACTING_KNOWN: 0}, ["NoActingAdmin"], 0, 0),
+        (gone(S1, S2, S3) | {ACTING_KNOWN: 0}, ["JobAbsent", "NoActingAdmin"], 1, 1),
     ],
-    ids=["healthy", "node down", "node pending", "no router", "no admin", "no lease", "no node"],
-)
+    ids=["healthy", "not scraped", "node down", "node pending", "no router", "no admin", "no lease", "no node"],
+)  # fmt: skip
 def test_a_process_that_is_away_rings_even_if_prometheus_has_no_target_for_it(
     tmp_path, changes, alerts, processes_down, nodes_down
 ):
-    panels = first_panel("cluster", processes_down) | first_panel("storage-nodes", nodes_down)
-    check(tmp_path, changes, ringing(*alerts) | panels)
+    panels = panel("cluster", processes_down) | panel("storage-nodes", nodes_down)
+    check(tmp_path, changes, ringing(*alerts) | panels | panel("cluster", 0, cluster="neighbour"))
+
+
+def test_a_role_that_was_never_scraped_rings(tmp_path):
+    check(tmp_path, {}, ringing("JobAbsent"), base=S1 | S2 | S3 | ADMIN)
+
+
+@pytest.mark.parametrize(("at", "alerts"), [("60m", ["JobAbsent"]), ("62m", [])])
+def test_a_cluster_that_vanishes_beside_another_rings_for_an_hour(tmp_path, at, alerts):
+    check(tmp_path, gone(HEALTHY), ringing(*alerts), at, 70)
+
+
+def test_a_prometheus_that_finds_nothing_rings(tmp_path):
+    firing = {
+        'group by (alertname) (ALERTS{alertstate="firing"})': {'{alertname="QuorateJobAbsent"}': 1}
+    }
+    check(tmp_path, {}, firing, base={'up{job="other"}': 1}, neighbour={})
+
+
+SHARE = S1 | process("admin", "a") | {ACTING_KNOWN: 1}
+"""Of a stretch cluster, whose leaders and acting admin are in other regions."""
+
+
+@pytest.mark.parametrize("neighbour", [{}, HEALTHY], ids=["alone", "beside its region"])
+@pytest.mark.parametrize("base", [SHARE | S2 | S3, SHARE], ids=["stretch cluster", "share"])
+def test_a_stretch_cluster_or_its_share_rings_only_without_a_leader(tmp_path, base, neighbour):
+    scraped = {"base": base, "neighbour": neighbour}
+    check(tmp_path, {}, ringing() | panel("cluster", 0) | panel("cluster", 0, 1), **scraped)
+    lost = replica("s1", has_leader=0) | {name: 0 for name in replica("s3") if name in base}
+    check(tmp_path, lost, ringing("PartitionWithoutLeader") | panel("cluster", 1, 1), **scraped)
+
+
+def test_a_replica_that_is_cut_off_from_a_leader_that_prometheus_sees_does_not_page(tmp_path):
+    check(tmp_path, replica("s1", has_leader=0), ringing())
 
 
 @pytest.mark.parametrize(
@@ -84,12 +161,14 @@ def test_a_process_that_is_away_rings_even_if_prometheus_has_no_target_for_it(
         ("quorate_clock_offset_seconds", 5, []),
         ("quorate_clock_offset_seconds", 6, ["ClockWrong"]),
         ("quorate_clock_offset_seconds", -6, ["ClockWrong"]),
+        ("quorate_storagenode_entries_behind", 10_000, []),
+        ("quorate_storagenode_entries_behind", 10_001, ["ReplicaBehind"]),
         ("quorate_clock_agreed", 0, ["NoAgreedTime"]),
         ("quorate_storagenode_stamps_ahead_seconds", 65, []),
         ("quorate_storagenode_stamps_ahead_seconds", 66, ["StampsAhead"]),
     ],
 )
-def test_wrong_clocks_ring(tmp_path, series, value, alerts):
+def test_wrong_clocks_and_lagging_replicas_ring(tmp_path, series, value, alerts):
     check(tmp_path, {series: value}, ringing(*alerts))
 
 

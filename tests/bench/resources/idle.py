@@ -159,7 +159,9 @@ async def scrape(replicas: int) -> None:
     log = MeasuredLog(InstantLog(), node.now)
     registry.register(NodeCollector(node, engine, node.round, checkpoints, log))
     registry.register(RegionCollector(node, engine, CatalogView, time.time))
-    server = await serve_metrics("127.0.0.1", 0, lambda: True, registry)
+    server = await serve_metrics(
+        "127.0.0.1", 0, lambda: True, registry, cluster_id=lambda: "c" * 32
+    )
 
     async def fetch() -> int:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())

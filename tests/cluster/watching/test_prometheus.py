@@ -3,32 +3,29 @@
 The cluster has three storage nodes, TLS inside, a second region, and an archive.
 """
 
-import json
 import re
 import subprocess
 import threading
 import time
 from contextlib import contextmanager, suppress
-from urllib.parse import urlencode, urlsplit
 
 import boto3
 import pytest
-import yaml
 from botocore.exceptions import ClientError
 
 from tests.cluster.harness import CREDENTIALS, http_get, wait_until
+from tests.cluster.prometheus import scraping
 from tests.cluster.regions import THERE, quorate, running_regions
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, STREAM
 from tests.local.traces.queries import (
     DASHBOARDS,
-    RULES,
+    filled,
     metrics_in,
     panel_queries,
     rule_queries,
     variables,
 )
-from tests.support.ports import free_ports
 from tests.support.triggers import connect, url_function
 
 pytestmark = [pytest.mark.needs("prometheus", "promtool"), pytest.mark.timeout(900)]
@@ -44,54 +41,6 @@ ONLY_AFTER_EVENTS = {
 """They have no series until something happens that does not happen here. Their processes must declare them."""
 OLDER_NAMES = {"quorate_tls_certificate_days_left": "quorate_tls_certificate_remaining_seconds"}
 """Names that break the conventions and stay for those who use them, each with its successor."""
-
-
-class Prometheus:
-    """The API of a running one."""
-
-    def __init__(self, url: str) -> None:
-        self.url = url
-
-    def ask(self, path: str, **arguments):
-        status, text = http_get(f"{self.url}/api/v1/{path}?{urlencode(arguments)}", 60)
-        assert status == 200, (arguments, text)
-        return json.loads(text)["data"]
-
-    def series(self, expression: str) -> list[dict]:
-        """The labels of each series that the expression has a number for."""
-        found = self.ask("query", query=expression)["result"]
-        return [each["metric"] for each in found if each["value"][1] not in ("NaN", "+Inf")]
-
-    def value(self, expression: str) -> float:
-        (found,) = self.ask("query", query=expression)["result"]
-        return float(found["value"][1])
-
-
-@contextmanager
-def scraping(cluster, folder):
-    """A Prometheus with the jobs and labels of deploy/prometheus/prometheus.yml, and its rules."""
-    jobs = []
-    for role in ("storagenode", "router", "admin"):
-        targets = []
-        for process in cluster.processes(role):
-            labels = {"instance": process["name"]}
-            if role == "storagenode":
-                labels["az"] = process["argv"][process["argv"].index("--az") + 1]
-            targets.append({"targets": [urlsplit(process["metrics"]).netloc], "labels": labels})
-        jobs.append({"job_name": role, "static_configs": targets})
-    pace = {"scrape_interval": "3s", "evaluation_interval": "3s"}
-    config = {"global": pace, "rule_files": [str(RULES)], "scrape_configs": jobs}
-    (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
-    address = f"127.0.0.1:{free_ports(1)[0]}"
-    flags = ("--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--log.level=warn")
-    with subprocess.Popen(
-        ["prometheus", *flags, f"--web.listen-address={address}"], cwd=folder
-    ) as process:
-        try:
-            wait_until(lambda: http_get(f"http://{address}/-/ready")[0] == 200, 60, "ready", 0.5)
-            yield Prometheus(f"http://{address}")
-        finally:
-            process.kill()
 
 
 def make_tables(db) -> None:
@@ -155,7 +104,10 @@ def region(tmp_path_factory):
 def prometheus(region, tmp_path_factory):
     db = region.client(retries={"total_max_attempts": 1})
     make_tables(db)
-    with scraping(region, tmp_path_factory.mktemp("prometheus")) as running, traffic(db):
+    with (
+        scraping(region.processes(), tmp_path_factory.mktemp("prometheus")) as running,
+        traffic(db),
+    ):
         for metric in (
             "quorate_storagenode_replication_latency_seconds_count",
             "quorate_router_throttled_requests_total",
@@ -165,10 +117,10 @@ def prometheus(region, tmp_path_factory):
         yield running
 
 
-def filled(expression: str, values: dict[str, str]) -> str:
-    """As Grafana sends it. A variable without a value stands at All."""
-    values = {"__rate_interval": "1m", **values}
-    return re.sub(r"\$(\w+)", lambda name: values.get(name[1], ".*"), expression)
+@pytest.fixture(scope="module")
+def chosen(region):
+    """The variables of a dashboard that shows this cluster."""
+    return {"cluster": region.status()["cluster_id"]}
 
 
 def faults_of(prometheus, queries) -> list[str]:
@@ -195,9 +147,9 @@ def faults_of(prometheus, queries) -> list[str]:
 
 
 @pytest.mark.parametrize("dashboard", DASHBOARDS.values(), ids=DASHBOARDS)
-def test_every_panel_has_data_and_the_labels_of_its_legend(prometheus, dashboard):
+def test_every_panel_has_data_and_the_labels_of_its_legend(prometheus, chosen, dashboard):
     queries = [
-        query._replace(expression=filled(query.expression, {}))
+        query._replace(expression=filled(query.expression, chosen))
         for query in panel_queries(dashboard)
     ]
     assert faults_of(prometheus, queries) == []
@@ -213,13 +165,15 @@ def test_every_panel_has_data_and_the_labels_of_its_legend(prometheus, dashboard
         ("storage-nodes", "node", "storage-az3-0", "Entries behind"),
     ],
 )
-def test_a_variable_offers_values_and_narrows_panels(prometheus, name, variable, value, title):
+def test_a_variable_offers_values_and_narrows_panels(
+    prometheus, chosen, name, variable, value, title
+):
     selector, label = variables(DASHBOARDS[name])[variable]
-    assert value in prometheus.ask(f"label/{label}/values", **{"match[]": filled(selector, {})})
+    assert value in prometheus.ask(f"label/{label}/values", **{"match[]": filled(selector, chosen)})
     (query,) = (
         each for each in panel_queries(DASHBOARDS[name]) if each.place.startswith(f"{title}:")
     )
-    shown = prometheus.series(filled(query.expression, {variable: value}))
+    shown = prometheus.series(filled(query.expression, chosen | {variable: value}))
     assert [series[label] for series in shown] == [value]
 
 
@@ -236,6 +190,15 @@ def test_every_rule_compares_series_that_exist(prometheus):
     assert [rule["name"] for rule in group["rules"] if rule["state"] == "firing"] == []
 
 
+def test_every_series_has_the_id_of_its_cluster(prometheus, chosen):
+    ours = '{__name__=~"(quorate|process|python)_.+"}'
+    assert {each.get("cluster_id") for each in prometheus.series(ours)} == {chosen["cluster"]}
+    for dashboard in DASHBOARDS.values():
+        selector, label = variables(dashboard)["cluster"]
+        offered = prometheus.ask(f"label/{label}/values", **{"match[]": selector})
+        assert offered == [chosen["cluster"]]
+
+
 @pytest.mark.parametrize("role", ["storagenode", "router", "admin"])
 def test_names_follow_the_conventions(prometheus, region, role):
     text = http_get(region.processes(role)[0]["metrics"], 30)[1]
@@ -249,9 +212,9 @@ def test_names_follow_the_conventions(prometheus, region, role):
     assert all(f"\n{OLDER_NAMES[line.split()[0]]}" in text for line in complaints)
 
 
-def test_a_killed_node_shows_in_panels_and_rules(prometheus, region):
+def test_a_killed_node_shows_in_panels_and_rules(prometheus, chosen, region):
     down, leaderless, *_ = (
-        filled(each.expression, {}) for each in panel_queries(DASHBOARDS["cluster"])
+        filled(each.expression, chosen) for each in panel_queries(DASHBOARDS["cluster"])
     )
     wait_until(lambda: prometheus.value(down) == 0, TIMEOUT_S, "all are up", 1)
     region.kill("storage-az1-0")

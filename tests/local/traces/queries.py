@@ -13,6 +13,7 @@ RULES = ROOT / "deploy" / "prometheus" / "alerts.yml"
 DASHBOARDS = {
     path.stem: json.loads(path.read_text()) for path in sorted(GRAFANA.glob("dashboards/*.json"))
 }
+VARIABLE = re.compile(r"\$([a-z_]+)")
 
 
 class Query(NamedTuple):
@@ -44,17 +45,28 @@ def variables(dashboard: dict) -> dict[str, tuple[str, str]]:
     }
 
 
+def rules() -> list[dict]:
+    return [
+        rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]
+    ]
+
+
 def rule_queries() -> list[Query]:
     """Without their `unless` clauses, which leave no series of a healthy cluster."""
     return [
         Query(
             rule["alert"],
-            re.sub(r" unless [^()]+", "", rule["expr"]),
+            re.sub(r" unless (on \([^)]*\))?[^()]+", "", rule["expr"]),
             frozenset(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"])),
         )
-        for group in yaml.safe_load(RULES.read_text())["groups"]
-        for rule in group["rules"]
+        for rule in rules()
     ]
+
+
+def filled(expression: str, values: dict[str, str]) -> str:
+    """As Grafana sends it. A variable without a value stands at All."""
+    values = {"__rate_interval": "1m", **values}
+    return VARIABLE.sub(lambda name: values.get(name[1], ".*"), expression)
 
 
 def metrics_in(expression: str) -> set[str]:

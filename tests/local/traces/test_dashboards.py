@@ -9,7 +9,15 @@ import yaml
 from prometheus_client import REGISTRY
 
 from tests.cluster.harness import ROOT
-from tests.local.traces.queries import DASHBOARDS, GRAFANA, metrics_in, panel_queries, variables
+from tests.local.traces.queries import (
+    DASHBOARDS,
+    GRAFANA,
+    VARIABLE,
+    metrics_in,
+    panel_queries,
+    rules,
+    variables,
+)
 
 each_dashboard = pytest.mark.parametrize("dashboard", DASHBOARDS.values(), ids=DASHBOARDS)
 
@@ -45,14 +53,43 @@ def test_every_metric_is_one_of_the_code(dashboard):
 @each_dashboard
 def test_variables_are_declared_and_used(dashboard):
     used = {
-        name
-        for query in panel_queries(dashboard)
-        for name in re.findall(r"\$(\w+)", query.expression)
+        name for query in panel_queries(dashboard) for name in VARIABLE.findall(query.expression)
     }
     assert used == {*variables(dashboard), "__rate_interval"}
     for panel in dashboard["panels"]:
         for each in (panel, *panel["targets"]) if panel["type"] != "row" else ():
             assert each["datasource"] == {"type": "prometheus", "uid": "${datasource}"}
+
+
+@each_dashboard
+def test_a_dashboard_shows_one_cluster_at_a_time(dashboard):
+    (choice,) = (each for each in dashboard["templating"]["list"] if each["name"] == "cluster")
+    assert (choice["multi"], choice["includeAll"]) == (False, False)
+    expressions = [query.expression for query in panel_queries(dashboard)]
+    expressions += [each for name, (each, _) in variables(dashboard).items() if name != "cluster"]
+    # Prometheus makes `up` itself, so it has no cluster until it is matched with a series of its process.
+    unbound = re.compile(
+        r'\b(quorate|process)_\w+\b(?!\{cluster_id="\$cluster")|\bup\b(?!\{[^}]*\} and ignoring )'
+    )
+    assert [each for each in expressions if unbound.search(each)] == []
+
+
+def mixes_clusters(expression: str) -> bool:
+    """Whether an aggregation or a match of the expression drops the label `cluster_id`."""
+    aggregations = "sum|min|max|avg|group|count|count_values|stddev|stdvar|topk|bottomk|quantile"
+    bare = re.sub(r'"[^"]*"|\bby \(cluster_id\b[^)]*\)|\{[^}]*\}', lambda m: m[0][0], expression)
+    # That is the rule's last resort, for a Prometheus that finds no cluster at all.
+    bare = bare.removesuffix(" or on (job) 0 * absent(up{)) == 0")
+    return bool(
+        re.search(rf"\b({aggregations})\b(?! b )|\bon\b(?! \(cluster_id\b)", bare)
+        or re.search(r"\b(ignoring|scalar|vector|absent|absent_over_time)\b", bare)
+    )
+
+
+def test_no_rule_mixes_clusters():
+    assert [rule["alert"] for rule in rules() if mixes_clusters(rule["expr"])] == []
+    for wrong in ("max(a)", "sum by (group) (a)", "a and on (instance) b", "a or vector(0)"):
+        assert mixes_clusters(wrong)
 
 
 @each_dashboard

@@ -62,6 +62,23 @@ def test_one_of_two_acts_and_the_other_takes_over():
     run(scenario)
 
 
+def test_an_admin_that_stands_by_knows_whether_another_acts():
+    async def scenario(cluster):
+        first, second = Admin(cluster, "admin-0", "x"), Admin(cluster, "admin-1", "y")
+        assert not first.lease.has_holder
+        await first.start()
+        await until(lambda: first.lease.has_holder)
+        await second.start()
+        await until(lambda: second.lease.has_holder)
+        assert second.history == []
+        cluster.is_away = True
+        await until(lambda: not (first.lease.has_holder or second.lease.has_holder))
+        await first.die()
+        await second.die()
+
+    run(scenario)
+
+
 def test_a_restarted_admin_goes_on_at_once():
     async def scenario(cluster):
         dead = Admin(cluster, "admin-0", "1")

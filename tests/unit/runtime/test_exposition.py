@@ -12,6 +12,7 @@ from prometheus_client import (
     generate_latest,
 )
 from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
 from runtime.process.exposition import exposition, lazily
@@ -56,4 +57,15 @@ def test_the_text_is_that_of_the_library():
     Enum("state", "State.", states=["on", "off"], registry=registry).state("off")
     text = "".join(exposition(registry)).encode()
     assert text == generate_latest(registry)
+    plain, labelled = (
+        [
+            (each.name, each.labels, str(each.value))
+            for family in text_string_to_metric_families(page)
+            for each in family.samples
+        ]
+        for page in (text.decode(), "".join(exposition(registry, "c1")))
+    )
+    assert labelled == [
+        (name, labels | {"cluster_id": "c1"}, value) for name, labels, value in plain
+    ]
     assert b'many{group="3",role="leader"} 1.2345678925e+08\n' in text

@@ -22,10 +22,12 @@ async def _exchange(port: int, request: bytes) -> bytes:
 def _serving(scenario):
     registry = CollectorRegistry()
     Counter("quorate_test_requests", "Requests.", registry=registry).inc(3)
-    state = {"ready": False}
+    state = {"ready": False, "cluster": ""}
 
     async def main():
-        server = await serve_metrics("127.0.0.1", 0, lambda: state["ready"], registry)
+        server = await serve_metrics(
+            "127.0.0.1", 0, lambda: state["ready"], registry, cluster_id=lambda: state["cluster"]
+        )
         async with server:
             await scenario(server.sockets[0].getsockname()[1], state)
 
@@ -37,6 +39,9 @@ def test_metrics_and_probes():
         metrics = await _exchange(port, b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
         assert metrics.startswith(b"HTTP/1.1 200 OK\r\n")
         assert b"quorate_test_requests_total 3.0" in metrics
+        state["cluster"] = "c1"
+        metrics = await _exchange(port, b"GET /metrics HTTP/1.1\r\n\r\n")
+        assert b'quorate_test_requests_total{cluster_id="c1"} 3.0' in metrics
         head = await _exchange(port, b"HEAD /metrics HTTP/1.1\r\n\r\n")
         assert head.endswith(b"\r\n\r\n")
         assert (await _exchange(port, b"GET /healthz HTTP/1.0\r\n\r\n")).endswith(b"ok\n")
@@ -90,7 +95,7 @@ def test_a_failing_readiness_check_closes_one_connection_only(caplog):
         def broken() -> bool:
             raise ValueError("bug")
 
-        server = await serve_metrics("127.0.0.1", 0, broken, CollectorRegistry())
+        server = await serve_metrics("127.0.0.1", 0, broken, CollectorRegistry(), cluster_id=str)
         async with server:
             port = server.sockets[0].getsockname()[1]
             assert await _exchange(port, b"GET /readyz HTTP/1.1\r\n\r\n") == b""
@@ -110,7 +115,7 @@ def test_others_have_their_turn_while_metrics_are_written(monkeypatch):
 
     async def main():
         nonlocal turns
-        server = await serve_metrics("127.0.0.1", 0, lambda: True, registry)
+        server = await serve_metrics("127.0.0.1", 0, lambda: True, registry, cluster_id=str)
         async with server:
             port = server.sockets[0].getsockname()[1]
             asked = asyncio.create_task(_exchange(port, b"GET /metrics HTTP/1.1\r\n\r\n"))
@@ -126,7 +131,7 @@ def test_others_have_their_turn_while_metrics_are_written(monkeypatch):
 def test_readiness_includes_the_copies_unless_they_are_excluded():
     async def scenario():
         server = await serve_metrics(
-            "127.0.0.1", 0, lambda: True, CollectorRegistry(), lambda: False
+            "127.0.0.1", 0, lambda: True, CollectorRegistry(), lambda: False, cluster_id=str
         )
         port = server.sockets[0].getsockname()[1]
         for query, status in (("", 503), ("?exclude=other", 503), ("?a&exclude=copies", 200)):

@@ -4,6 +4,8 @@ import asyncio
 import errno
 import resource
 from contextlib import closing
+from dataclasses import replace
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -409,6 +411,8 @@ def test_metrics_are_read_when_asked_for(tmp_path):
     for line in (
         'quorate_storagenode_raft_role{group="7",role="leader"} 1.0',
         'quorate_storagenode_raft_role{group="7",role="follower"} 0.0',
+        'quorate_storagenode_raft_has_leader{group="7"} 1.0',
+        "quorate_storagenode_entries_behind 0.0",
         'quorate_storagenode_raft_applied_index{group="7"} 12.0',
         'quorate_storagenode_partition_size_bytes{group="7"} 42.0',
         'quorate_storagenode_log_sync_seconds_bucket{le="0.004"} 1.0',
@@ -503,3 +507,33 @@ def test_a_node_may_open_as_many_files_as_it_wants_and_is_allowed(monkeypatch, h
     monkeypatch.setattr(resource, "getrlimit", lambda which: (hard, hard))
     allow_open_files(storagenode_main.OPEN_FILES_WANTED)
     assert len(set_to) == 1, "nothing is lowered"
+
+
+def test_a_node_tells_by_itself_that_it_lags_and_whether_it_knows_a_leader(tmp_path):
+    engine, world = MemoryEngine(), World()
+    node = make_node(engine, FakeHost(), tmp_path)
+    node.replicas[7] = world.replica
+    checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None), list, lambda: 0.0)
+    registry = CollectorRegistry()
+    log = MeasuredLog(InstantLog(), float)
+    registry.register(NodeCollector(node, engine, world.round, checkpoints, log))
+
+    def shown(name, **labels):
+        return registry.get_sample_value(f"quorate_storagenode_{name}", labels)
+
+    group = world.replica.status.group
+    level = group.status()
+    assert (shown("entries_behind"), shown("raft_has_leader", group="7")) == (0, 0)
+    group.status = lambda: replace(level, leader_commit_index=level.applied_index + 30)
+    assert shown("entries_behind") == 30
+
+    # A partition that trails its shared group is told of no leader, and does not know how far its own log goes.
+    trailing = replace(level, leader_commit_index=level.applied_index + 50)
+    home = SimpleNamespace(
+        raft=SimpleNamespace(status=lambda: trailing), is_used=True, role=Role.FOLLOWER,
+        leader=level.configuration.members[0], partitions=(), shares=None, index=0, log_bytes=0, lacking=1,
+    )  # fmt: skip
+    node.groups.shared[99], node.groups.logs[7] = home, SimpleNamespace(home=home)
+    assert (shown("entries_behind"), shown("raft_has_leader", group="7")) == (50, 1)
+    home.role = Role.LEADER
+    assert shown("raft_has_leader", group="7") == 0
