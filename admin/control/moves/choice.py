@@ -108,9 +108,11 @@ class _Plan:
         """Return the test of whether a copyset has room for a partition, by the space that its nodes report."""
         # Most nodes have room for any partition, and a large cluster asks very often.
         largest = max(self.partitions, key=lambda partition: partition.size, default=None)
+        # The plan keeps the test, so one that knew the plan would keep both until the garbage collector's rare run.
+        loads = self.loads
 
         def fits(partition: Placed, node: Holder) -> bool:
-            held = self.loads[node.node_id].size
+            held = loads[node.node_id].size
             return node.space.can_spare(partition.group, partition.size, held)
 
         doubtful = {

@@ -1,5 +1,7 @@
 """Which replicas move: only as much as helps, to an end, never into fewer zones; and the planning of a fleet."""
 
+import gc
+import weakref
 from collections import Counter
 from dataclasses import replace
 
@@ -51,6 +53,20 @@ def test_a_node_that_joins_gets_replicas_of_its_zone():
     partitions = [placed(group, "a0", "b0", "c0") for group in range(1, 5)]
     moves = plan([*SIX[:3], SIX[3]], partitions)
     assert [(m.source, m.target, m.reason) for m in moves] == [("a0", "a1", "balance")] * 2
+
+
+def test_a_plan_frees_what_it_was_given_without_the_garbage_collector():
+    def is_fit(partition, node_id):
+        return True
+
+    given_to_it = weakref.ref(is_fit)
+    gc.disable()
+    try:
+        assert plan(SIX[:4], [placed(n, "a0", "b0", "c0") for n in range(1, 5)], is_fit=is_fit)
+        del is_fit
+        assert given_to_it() is None
+    finally:
+        gc.enable()
 
 
 def test_nothing_moves_on_the_word_of_one_pass():
