@@ -409,6 +409,8 @@ def order(options: argparse.Namespace, able: list[Fault], chance: random.Random)
     first = list(able)
     chance.shuffle(first)  # each once, then as it comes
     while time.monotonic() < end:
+        if options.soak and not first:  # its thirds are compared, so they get the same mix
+            first = chance.sample(able, len(able))
         yield first.pop() if first else chance.choices(able, [fault.weight for fault in able])[0]
 
 
@@ -441,7 +443,7 @@ def main(argv: list[str]) -> int:
             return 2
         # Its chance is its own, so that a seed gives the same faults however quickly nodes leave.
         nodes = turnover.Turnover(cluster, random.Random(seed)) if options.storage_nodes else None
-        soaking = soak.Soak(cluster, table.name, admin, feeds) if options.soak else None
+        soaking = soak.Soak(cluster, table, admin, feeds) if options.soak else None
         for number, fault in enumerate(order(options, able, chance)):
             if soaking:
                 soaking.before_round(number)

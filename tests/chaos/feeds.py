@@ -57,6 +57,13 @@ class FeedChecks:
         earlier = (values for at_s, values in self.final_values if at_s <= time_s)
         return {key: value for values in earlier for key, value in values.items()}
 
+    def forget(self, prefix: str) -> None:
+        """Expect nothing more of the items whose keys begin so: they are about to be deleted."""
+        self.final_values = [
+            (at_s, {key: value for key, value in values.items() if not key.startswith(prefix)})
+            for at_s, values in self.final_values
+        ]
+
     def settle(
         self,
         histories: Mapping[str, Sequence[Operation]],

@@ -2,23 +2,21 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 import time
 from contextlib import closing, contextmanager
 from pathlib import Path
-from statistics import median
 from unittest import mock
 
 import boto3
 
 from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY
 from runtime.process.key_files import KeyPair, read_access_key
-from tests.bench.sizes.meters import space_bytes
 from tests.chaos.feeds import scan
 from tests.chaos.item_checks import changed_values
 from tests.chaos.overload import TABLE_SUFFIX
+from tests.chaos.sick_machines.usage import Usage
 from tests.chaos.stream_checks import EXPIRY
 from tests.chaos.tables import restore_newest_backup
 from tests.cluster.fault_table import create_table
@@ -33,9 +31,13 @@ REBUILT_NODE = "storage-az3-0"
 """That node. It is not watched, since what it uses tells only how long ago it was rebuilt."""
 PASSING = "passing-"
 """The names of the tables that come and go begin with this."""
-JUDGED_FROM_S = 3600
-"""In a shorter run, logs and caches are still filling."""
-GROWTH_MAX = 1.25
+ROUNDS_KEPT = 12
+"""Each round has keys of its own. Those of older rounds are deleted, so that the tables stop growing."""
+FILLING_MB = 160
+"""More than the four full segments that a node's log keeps, and several times its engine's cache."""
+FILLING_ITEM_BYTES = 8000
+FILLING_SCANS = 6
+"""Each has a connection of its own, so they go through both routers, to the replicas in their zones."""
 RESTORED_S = 600
 
 
@@ -57,6 +59,8 @@ def production_flags(certificates):
         yield [
             *(f"--tls={certificates}", f"--cluster-tls={certificates}", "--auth=enforce"),
             *("--backup-interval=120", "--backup-retention-days=0.007"),
+            # What is kept for a time must stop growing within the first third of a run.
+            *("--stream-retention=120", f"--history-bytes={1 << 20}"),
         ]
 
 
@@ -84,58 +88,69 @@ def _signing(key):
     return {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
 
 
-def growth(samples):
-    """Return each figure's median in the middle third and in the last third of the samples."""
-    third = max(len(samples) // 3, 1)
-    thirds = samples[-2 * third : -third] or samples, samples[-third:]
-    return {name: [median(each[name] for each in some) for some in thirds] for name in samples[0]}
-
-
 class Soak:
     """Lets tables come and go between the faults, and checks backups and growth in the end."""
 
     def __init__(self, cluster, table, second_admin, feeds):
-        self._second_admin, self._feeds = second_admin, feeds
-        self._cluster, self._table, self._client = cluster, table, cluster.client()
-        self._began, self._samples = time.monotonic(), []
-        self._archive(table)
+        self._cluster, self._feeds, self._client = cluster, feeds, cluster.client()
+        self._table, self._plain_table = table.name, table.plain_name
+        self._fill_logs_and_caches()
+        self._archive(self._table)
+        pids = {each["name"]: cluster.pid(each["name"]) for each in cluster.processes()}
+        del pids[REBUILT_NODE]
+        nodes = {
+            name: data_directory(cluster, name) for name in pids if name.startswith("storage-")
+        }
+        self._usage = Usage(pids | {"admin-1": second_admin.pid}, nodes)
+
+    def _fill_logs_and_caches(self):
+        """Write, read and delete a large table. The rounds alone take most of an hour to fill what has a bound."""
+        create_table(self._cluster, 3, name := f"{PASSING}filling")
+        value = {"S": "x" * FILLING_ITEM_BYTES}
+        keys = range(FILLING_MB * 1_000_000 // FILLING_ITEM_BYTES)
+        self._write(
+            name, [{"PutRequest": {"Item": {"pk": {"S": str(n)}, "v": value}}} for n in keys]
+        )
+        for _ in range(FILLING_SCANS):
+            with closing(self._cluster.client()) as client:
+                pages = client.get_paginator("scan").paginate(TableName=name, Select="COUNT")
+                assert sum(pages.search("Count")) * FILLING_ITEM_BYTES > FILLING_MB * 1_000_000 / 2
+        self._client.delete_table(TableName=name)
+
+    def _write(self, table, requests):
+        while requests:
+            answer = self._client.batch_write_item(RequestItems={table: requests[-25:]})
+            requests[-25:] = answer["UnprocessedItems"].get(table, [])
 
     def _archive(self, table):
         on = {"PointInTimeRecoveryEnabled": True}
         self._client.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification=on)
 
     def before_round(self, number):
-        """Note what the processes use, and replace a table, so that the next fault meets a deletion."""
-        self._samples.append(sample := {})
-        for name, value in self._figures():
-            # An admin grows when it first takes the lease, which may be late in the run.
-            shared = re.sub(r"^admin-\d+", "the larger admin", name)
-            sample[shared] = max(value, sample.get(shared, 0))
+        """Delete old items, and replace a table, so that the next fault meets a deletion."""
+        if number >= ROUNDS_KEPT:
+            self._delete_items(f"r{number - ROUNDS_KEPT}-")
         create_table(self._cluster, 2, name := f"{PASSING}{number}")
         self._archive(name)
         self._client.put_item(TableName=name, Item={"pk": {"S": "a"}})
         if number:
             self._client.delete_table(TableName=f"{PASSING}{number - 1}")
 
-    def _figures(self):
-        cluster = self._cluster
-        pids = {each["name"]: cluster.pid(each["name"]) for each in cluster.processes()}
-        del pids[REBUILT_NODE]
-        for name, pid in (pids | {"admin-1": self._second_admin.pid}).items():
-            own = Path(f"/proc/{pid}")
-            resident_kb = int((own / "status").read_text().partition("RssAnon:")[2].split()[0])
-            yield f"{name}: MB of memory", resident_kb / 1000
-            yield f"{name}: open files", len(list((own / "fd").iterdir()))
-            if name.startswith("storage-"):
-                yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
+    def _delete_items(self, prefix):
+        self._feeds.forget(prefix)
+        for table in (self._table, self._plain_table):
+            old = [item for key, item in self._items(table).items() if key.startswith(prefix)]
+            keys = [{"pk": item["pk"]} for item in old if EXPIRY not in item]
+            self._write(table, [{"DeleteRequest": {"Key": key}} for key in keys])
+            # The stream's reader demands that only time to live deletes an item with an expiry.
+            now = {EXPIRY: {"N": str(int(time.time()))}}
+            self._write(
+                table, [{"PutRequest": {"Item": item | now}} for item in old if EXPIRY in item]
+            )
 
     def violations(self):
         """Return what is wrong, once the load has ended."""
-        found = list(self._flaws_of_backups())
-        self._is_judged = time.monotonic() - self._began >= JUDGED_FROM_S
-        for name, (before, last) in growth(self._samples).items():
-            if self._is_judged and last > GROWTH_MAX * before:
-                found.append(f"{name} went on growing, from {before:.0f} to {last:.0f}")
+        found = self._usage.violations() + list(self._flaws_of_backups())
         # A named time, since only that depends on the stamps.
         self._client.restore_table_to_point_in_time(
             SourceTableName=self._table, TargetTableName="restored", RestoreDateTime=time.time()
@@ -149,7 +164,7 @@ class Soak:
         """Restore the newest scheduled backup. It must have all rounds that had ended by its date."""
         dated_s = restore_newest_backup(self._client, self._table, "from-backup")
         if not (expected := self._feeds.final_at(dated_s)):
-            return ["no backup was made after the first round"]
+            return [f"no backup was made in the last {ROUNDS_KEPT} rounds"]
         wrong = changed_values(expected, self._items("from-backup"))
         return [f"the newest backup, {text}" for text in wrong]
 
@@ -178,6 +193,4 @@ class Soak:
             return {each["pk"]["S"]: each for each in scan(client, table)}
 
     def __str__(self):
-        verdict = "" if self._is_judged else f", NOT JUDGED in under {JUDGED_FROM_S // 60} minutes"
-        lines = (f"  {name} {a:.0f}, {b:.0f}" for name, (a, b) in growth(self._samples).items())
-        return "\n".join([f"in the middle and in the last third of the run{verdict}:", *lines])
+        return str(self._usage)

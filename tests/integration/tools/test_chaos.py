@@ -5,6 +5,9 @@ import random
 import socket
 import stat
 import subprocess
+import sys
+from collections import Counter
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -17,6 +20,7 @@ from tests.chaos.environment import RealEnvironment
 from tests.chaos.faults import FAULTS, said_of_disk
 from tests.chaos.gaps import Probe, summary
 from tests.chaos.network import iptables_rules, nft_script, ports_of, tcp_ports
+from tests.chaos.sick_machines import soak, usage
 from tests.chaos.tables import SCHEMA, keys_in_each
 from tests.chaos.timeline import availability, buckets, strip
 from tests.support.clients.transactions import Bank
@@ -108,6 +112,33 @@ def test_named_faults_are_played_in_rounds():
     assert [fault.name for fault in played] == ["pause", "pause", "kill", "kill"]
     with pytest.raises(SystemExit):
         parse(["no-such-fault"])
+
+
+def test_a_soak_plays_its_faults_equally_often():
+    able = [FAULTS[name] for name in soak.FAULTS]
+    played = islice(order(parse(["--soak"]), able, random.Random(1)), 5 * len(able))
+    assert Counter(fault.name for fault in played) == dict.fromkeys(soak.FAULTS, 5)
+
+
+@pytest.mark.parametrize(
+    ("figure", "flat", "grown"),
+    [(usage.MEMORY, 104.9, 105.1), (usage.DISK, 104.9, 105.1), (usage.FILES, 103, 104)],
+)
+def test_a_soak_demands_flat_figures_after_its_first_third(figure, flat, grown):
+    def growth(last):
+        values = 1, 20, 50, 100, 100, 100, last, 900, last
+        return usage.growth([{("node", figure): value} for value in values])
+
+    assert growth(flat) == growth(10) == []
+    assert growth(grown) == [f"node: {figure} went on growing, from 100.0 to {grown:.1f}"]
+
+
+def test_a_soak_fails_if_it_cannot_measure_a_process(tmp_path):
+    assert usage.Usage({"own": os.getpid()}, {"own": tmp_path}).violations() == []
+    with subprocess.Popen([sys.executable, "-c", ""]) as ended:
+        ended.wait()
+    (failure,) = usage.Usage({"ended": ended.pid}, {}).violations()
+    assert "could no longer be measured" in failure
 
 
 CLUSTER = SimpleNamespace(
