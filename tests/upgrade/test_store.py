@@ -45,7 +45,7 @@ def test_backups_from_before_and_during_a_rolling_upgrade_restore_elsewhere_with
         counts = {}
 
         def back_up(name, python):
-            client = cluster.client(retries={"max_attempts": 10})
+            client = cluster.client()
             client.put_item(TableName=TABLE, Item={"pk": {"S": name}})
             counts[name] = client.scan(TableName=TABLE, ConsistentRead=True)["Count"]
             assert succeeds(cluster, "backup", name, python=python)

@@ -30,7 +30,7 @@ def copies(store, kind):
 
 def back_up_and_restore(cluster, store, disturb):
     """Ask for a backup, delete nine tenths of the items, disturb the copy, and return what is restored."""
-    db = cluster.client(retries={"max_attempts": 10})
+    db = cluster.client()
     exists = db.get_waiter("table_exists")
     patience = {"Delay": 1, "MaxAttempts": 200}
     db.create_table(

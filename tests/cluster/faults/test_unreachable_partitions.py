@@ -97,7 +97,7 @@ def test_batches_give_back_exactly_what_is_unreachable(cluster_of_six: LocalClus
     reachable = set(numbers) - set(gone)
     assert gone
     assert reachable
-    client = cluster.client(retries={"max_attempts": 10, "mode": "standard"}, read_timeout=30)
+    client = cluster.client(read_timeout=30)
     put_all(client, numbers, "before")
 
     for name in LOST:

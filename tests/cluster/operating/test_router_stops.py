@@ -2,12 +2,14 @@
 
 import json
 import os
+import re
 import signal
 import socket
 import ssl
 import subprocess
 import sys
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
@@ -98,15 +100,24 @@ def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped)
 
 
 THROTTLED = "ThrottlingException"
+SLOW_SCAN = {"TableName": "items", "FilterExpression": "attribute_exists(absent)"}
+
+
+def fill_table(cluster):
+    sdk = cluster.client()
+    sdk.create_table(**create_request("items", "S"))
+    sdk.get_waiter("table_exists").wait(TableName="items", WaiterConfig={"Delay": 1})
+    with cluster.resource().Table("items").batch_writer() as batch:
+        for number in range(12_000):
+            batch.put_item({"pk": str(number), "v": number})
 
 
 def scan_over_http(stack, cluster):
     """Send a slow Scan. The result is a function that waits for its outcome."""
     connection = HTTPConnection(urlsplit(cluster.http).netloc, timeout=30)
     stack.callback(connection.close)
-    scan = {"TableName": "items", "FilterExpression": "attribute_exists(absent)"}
     headers = {"X-Amz-Target": "DynamoDB_20120810.Scan", "Content-Type": JSON_1_0.decode()}
-    connection.request("POST", "/", json.dumps(scan), headers)
+    connection.request("POST", "/", json.dumps(SLOW_SCAN), headers)
 
     def outcome():
         answer = connection.getresponse()
@@ -118,7 +129,7 @@ def scan_over_http(stack, cluster):
 
 
 def scan_over_grpc(stub):
-    scan = pb.ScanRequest(table_name="items", filter_expression="attribute_exists(absent)")
+    scan = pb.ScanRequest(table_name="items", filter_expression=SLOW_SCAN["FilterExpression"])
     call = stub.Scan.future(scan, timeout=60)
 
     def outcome():
@@ -142,13 +153,8 @@ def test_each_call_in_the_queue_of_a_stopping_router_gets_an_answer(tmp_path):
         running_cluster(tmp_path, f"--dax-ports={dax_port}", "--no-restart") as cluster,
         ExitStack() as stack,
     ):
-        sdk = cluster.client()
-        sdk.create_table(**create_request("items", "S"))
-        sdk.get_waiter("table_exists").wait(TableName="items", WaiterConfig={"Delay": 1})
+        fill_table(cluster)
         create_cluster(boto3.client("dax", endpoint_url=cluster.http, **CREDENTIALS))
-        with cluster.resource().Table("items").batch_writer() as batch:
-            for number in range(12_000):
-                batch.put_item({"pk": str(number), "v": number})
         assert stack.enter_context(closing(BareClient(dax_port))).get("absent") is None
         stub = DynamoDBStub(stack.enter_context(grpc.insecure_channel(cluster.grpc)))
         stub.ListTables(pb.ListTablesRequest(), timeout=30)  # this connects
@@ -161,6 +167,18 @@ def test_each_call_in_the_queue_of_a_stopping_router_gets_an_answer(tmp_path):
         for outcomes in (Counter(outcome() for outcome in each) for each in calls):
             assert outcomes.keys() - {"ok"} == {THROTTLED}, outcomes
     assert "Traceback" not in cluster.log_path.read_text(errors="replace")
+
+
+def test_boto3_with_its_defaults_gets_over_the_restart_of_a_router_with_a_queue(tmp_path):
+    calls = 60
+    with running_cluster(tmp_path) as cluster, ThreadPoolExecutor(calls) as pool:
+        fill_table(cluster)
+        sdk, metrics = cluster.client(), cluster.process("router-0")["metrics"]
+        scans = [pool.submit(sdk.scan, **SLOW_SCAN) for _ in range(calls)]
+        long_queue = re.compile(r"^quorate_router_admission_queue_requests \d\d", re.M)
+        wait_until(lambda: long_queue.search(http_get(metrics)[1]), 60, "ten calls wait", 0.01)
+        cluster.terminate("router-0", STOP_S)
+        assert sum(each.result()["ResponseMetadata"]["RetryAttempts"] for each in scans) > 0
 
 
 HELD_ROUTER = """

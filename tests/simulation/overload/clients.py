@@ -15,7 +15,10 @@ FAILURES = ("ServiceUnavailable", "InternalServerError")
 WAY_S = 0.0005
 """From a router to a client."""
 BACK_OFF_S = 0.05
-"""The longest pause before the second attempt. It doubles with each further one, as in boto3."""
+"""The longest pause before the second attempt. It doubles with each further one.
+
+That is boto3's legacy mode. Its default pauses longer after throttling, and so is easier on a router.
+"""
 
 
 class Patience(NamedTuple):
