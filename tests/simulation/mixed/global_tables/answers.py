@@ -170,6 +170,7 @@ class Answers:
     Attributes:
         acknowledged: When the write of each value was acknowledged.
         rewound: The values that a rewind has tried to write again, and the names that it has tried to delete.
+        held: The regions that the last verdicts have bound. One whose table its clients did not know is missing.
         rested_at: When the regions were last at rest.
         disturbed_at: When a replica was last set back, or given a reason to go.
     """
@@ -178,7 +179,7 @@ class Answers:
 
     def __init__(self, installation):
         self._world = installation.world
-        self.acknowledged, self.rewound = {}, set()
+        self.acknowledged, self.rewound, self.held = {}, set(), set()
         self.readers = {each: Reader(each, self) for each in installation.regions}
         self._at_rest, self._borrowers = {}, []
 
@@ -201,6 +202,7 @@ class Answers:
         """Hold the regions that were called up to date to what the members owed, each before its time."""
         world, readers = self._world, [self.readers[each] for each in members]
         ids, answered_at = [each.table_id for each in readers], world.now
+        self.held.clear()
         for reader in readers:
             reader.describe()
         if not world.run(
@@ -212,6 +214,7 @@ class Answers:
             if (reader := self.readers[region]) in steady:
                 for other in steady:
                     reader.inherit(other, before)
+                self.held.add(region)
                 world.after(0.001, reader.look)
 
     def rest(self, members):

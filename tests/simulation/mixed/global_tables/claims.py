@@ -9,6 +9,8 @@ UP_TO_DATE = "up to date"
 SERVING = (UP_TO_DATE, "behind", "repairing", "unproven")
 BEHIND_S = 1.0
 """By the manual, a replica that is up to date lacks no older change."""
+REMEMBERED_S = 600.0
+"""No run forgets a younger deletion."""
 
 
 class Claims(Part):
@@ -33,25 +35,44 @@ class Claims(Part):
     def _check_proof(self, table, global_id, proof):
         if proof.is_stale:
             return
+        is_misled = self._may_be_misled(table, global_id)
+        forgotten_at = self._installation.now() - REMEMBERED_S if is_misled else 0.0
         for source in proof.sources:
             region = self._installation.named(source.region)
             times, whole_at = [source.complete_us / 1e6], proof.complete_us / 1e6
             # A stale replica gives none of its unsent writes, so the others become complete without them. It is
             # listed as a source again once it is dropped.
             replicas = self._history.replicas(global_id, whole_at)
-            if not any(each.region is region and each.was_stale for each in replicas):
+            was_stale = any(each.region is region and each.was_stale for each in replicas)
+            if not was_stale and (source.is_current or not is_misled):
                 times.append(whole_at)
             if source.is_current:
                 times.append(self._lifecycle.epochs[proof.epoch])
             for at in filter(None, times):
                 self._world.stats["proofs checked"] += 1
-                self.check_has("false-proof", table, region, at, global_id)
+                self.check_has("false-proof", table, region, at, global_id, forgotten_at)
 
-    def check_has(self, kind, table, region, at, global_id=""):
+    def _may_be_misled(self, table, global_id):
+        """Return whether a table may count as complete by the word of copies that are older than a member.
+
+        Such copies prove each other complete without that member, and fill new replicas. The member can have later
+        writes, and may have forgotten the deletion of their items. "Up to date" is held to both all the same.
+        """
+        calm_at = self._lifecycle.calm_at
+        replicas = self._history.replicas(global_id, calm_at)
+        copies = [each for each in replicas if each.restored_at and each.restored_at >= calm_at]
+        return any(
+            member.region is not copy.region and member.made_at > copy.copied_at
+            for copy in copies
+            if table in copies or table.made_at > copy.restored_at
+            for member in replicas
+        )
+
+    def check_has(self, kind, table, region, at, global_id="", forgotten_at=0.0):
         """Check that a table has all that a region's replica had at a time, unless a restore took it."""
         replicas = self._history.replicas(global_id or table.global_id, at)
         sources = [each for each in replicas if each.region is region]
-        if lacking := self._history.lacks(table, sources, at):
+        if lacking := self._history.lacks(table, sources, at, forgotten_at):
             ago_s = round(self._installation.now() - at, 3)
             self._world.violate(kind, f"{table} lacks {lacking}, which {region} had {ago_s} s ago")
 

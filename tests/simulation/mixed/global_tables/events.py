@@ -3,7 +3,9 @@
 An event returns when its request has an answer, so the next one meets the work that it has begun.
 """
 
+import random
 from itertools import permutations
+from typing import NamedTuple
 
 from datamodel.catalog.rows import CATALOG_GROUP
 from proto.replication_pb2 import DESCRIPTOR
@@ -12,6 +14,7 @@ from tests.simulation.clusters.copies import images_of
 from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.groups.recovery.operator import Operator as RecoverCommand
+from tests.simulation.mixed.global_tables.answers import LOOK_S
 from tests.simulation.mixed.global_tables.installation import (
     HOURS_S,
     WRONG_S,
@@ -30,13 +33,42 @@ from tests.simulation.mixed.global_tables.lifecycle import (
     REMOVE,
     RESTORE,
 )
-from tests.simulation.mixed.global_tables.rewinds import Rewinds
+from tests.simulation.mixed.global_tables.rewinds import CLOCKS_S, Rewinds
 from tests.simulation.parts import attempt
 from tests.simulation.regions.membership import MAY_BE_REFUSED
 from tests.simulation.regions.play import MARGIN_S
 from tests.support.clients.environment import NO_ANSWER, error_code
 
 METHODS = tuple(DESCRIPTOR.services_by_name["Replication"].methods_by_name)
+
+
+class Course(NamedTuple):
+    """What happens between a copy and its restore.
+
+    Attributes:
+        leavers: So many replicas are missing when the copy is made.
+        they_fail: Whether those have failed. Otherwise they are deleted.
+        forgets: Whether the deletions are forgotten before the missing replicas are made again.
+        restores: So many of the copied replicas are restored, at most.
+        apart_s: For so long they reach no other region.
+    """
+
+    leavers: int
+    they_fail: bool
+    forgets: bool
+    restores: int
+    apart_s: float
+
+
+def draw_course(rng):
+    they_fail = rng.random() < 0.5
+    return Course(
+        rng.choice((1, 2, 2) if they_fail else (0, 1, 1, 1, 2)),
+        they_fail,
+        rng.random() < (0.2 if they_fail else 0.85),
+        rng.choice((1, 2, 3, 3)),
+        rng.choice((0.0, 6.0, 6.0, 6.0)),
+    )
 
 
 class Events:
@@ -54,6 +86,8 @@ class Events:
         self._copies = {region: [] for region in self._regions}
         self._splits = {each: Splits(each, None, run.clients[each]) for each in self._regions}
         self._rewinds = Rewinds(run)
+        # With a generator of its own, a recorded seed keeps its course when the product's timing changes.
+        self._courses = random.Random(f"courses {self._world.seed}")
         self.copied = []
         weights = {
             self.create: 3,
@@ -346,11 +380,14 @@ class Events:
         """Rewind a region that may have heard late of the writes before the time, which is mostly a new one."""
         rewinds, rng = self._rewinds, self._rng
         self._sleep(2.0)  # until a new table's archive has begun
-        rng.choice((self._isolate, self._lose_calls, self._kill, self._split))(region, other)
+        faults = self._isolate, self._lose_calls, self._kill, self._split, self._split
+        rng.choice(faults)(region, other)
         self._run.clients[other].keep_one()
         self._rush()
-        self._sleep(min(rewinds.slack_s, 2.0) + 0.5)
+        self._sleep(CLOCKS_S + 0.5)
         rewinds.note_moment()
+        # Meanwhile a region can prove that it has all earlier writes.
+        self._sleep(rng.choice((0.0, 3.0, 3.0)))
         self._run.clients[rng.choice((region, other))].delete_many()
         self._rush()
         self._installation.mend()
@@ -407,34 +444,36 @@ class Events:
 
     def restore_after_changes(self, region, _):
         """Copy all regions, delete items, change the members or let time pass, and restore some of the regions."""
-        run, rng = self._run, self._rng
+        run, course = self._run, draw_course(self._courses)
         self._installation.mend()
-        others, fails = [each for each in run.members() if each is not region], rng.random() < 0.5
-        for other in rng.sample(
-            others, min(len(others), rng.choice((1, 2, 2) if fails else (0, 1, 1, 1, 2)))
-        ):
-            (self.fail_replica if fails else self._delete_replica)(region, other)
+        others = [each for each in run.members() if each is not region]
+        for other in self._rng.sample(others, len(others))[: course.leavers]:
+            (self.fail_replica if course.they_fail else self._delete_replica)(region, other)
         self.copy_disks()
-        numbers = {each: len(self._copies[each]) - 1 for each in run.members()}
+        copies = [(each, len(self._copies[each]) - 1) for each in run.members()]
         run.clients[region].delete_many()
         self._sleep(1.0)
         run.settle()
-        if rng.random() < (0.2 if fails else 0.85):
+        if course.forgets:
             run.forget_deletions()
         run.spread()
         run.settle()
         run.resume()
-        restored = [each for each in numbers if rng.random() < 0.9]
+        restored = dict(self._rng.sample(copies, len(copies))[: course.restores])
         for spared in (each for each in self._regions if each not in restored):
-            if rng.random() < 0.8:
+            if course.apart_s:
                 self._isolate(spared)
-        for each in restored:
-            self._bring_back(each, numbers[each])
-        self._sleep(rng.choice((1.0, 6.0, 6.0, 6.0)))
+        for each, number in restored.items():
+            self._bring_back(each, number)
+        if course.apart_s:
+            self._sleep(course.apart_s)
+            self._installation.mend()
+            self._sleep(2 * LOOK_S)  # clients read before an operator looks
 
     def _delete_replica(self, _, target):
         self.delete_table(target)
         self._await(lambda: target not in self._history.tables)
+        self._sleep(2.0)  # until the others have heard that it is gone
 
     def restore_with_wrong_clocks(self, region, other):
         if self._rng.random() < 0.6:  # its partitions then have no stamp of the present

@@ -46,6 +46,7 @@ class Table:
         memberships: Until when it was a replica, by the id of the global table.
         closed_at: When its deletion began.
         restored_at: When it came back from a copy of the disks; 0 if it never did.
+        copied_at: When that copy was made.
         was_stale: Whether it has been found stale.
     """
 
@@ -58,6 +59,7 @@ class Table:
     opened_at: float = math.inf
     closed_at: float = math.inf
     restored_at: float = 0.0
+    copied_at: float = 0.0
     was_stale: bool = False
 
     def __repr__(self):
@@ -138,7 +140,8 @@ class History(Part):
     def save(self, region):
         """Return what `restore` needs beside a copy of the region's disks that is made now."""
         table = self.tables.get(region)
-        return table and table.copy(), dict(self._applied[region])
+        copy = table and replace(table.copy(), copied_at=self._installation.now())
+        return copy, dict(self._applied[region])
 
     def restore(self, region, table=None, applied=()):
         self.end(region)
@@ -168,12 +171,21 @@ class History(Part):
 
     # --- items ---
 
-    def lacks(self, table, sources, at=math.inf):
-        """Name the items of which each of the sources had a later state at that time than the table has now."""
+    def lacks(self, table, sources, at=math.inf, forgotten_at=0.0):
+        """Name the items of which each of the sources had a later state at that time than the table has now.
+
+        Deletions that a source got before `forgotten_at` do not count.
+        """
+
+        def is_owed(key, wanted):
+            return (wanted.body or wanted.since >= forgotten_at) and not self.has(
+                table, key, wanted
+            )
+
         return sorted(
             name_of(key)
             for key in (sources[0].items if sources else ())
-            if not any(self.has(table, key, each.held(key, at)) for each in sources)
+            if all(is_owed(key, each.held(key, at)) for each in sources)
         )
 
     def has(self, table, key, wanted):

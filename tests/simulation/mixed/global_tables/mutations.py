@@ -9,6 +9,7 @@ from datamodel.catalog.global_tables.members import Event
 from datamodel.catalog.global_tables.next_steps import Action
 from proto.wire.region_messages import Repairs, Sending
 from router.regions import exchanges
+from runtime.archive.dating import Dating
 from runtime.cluster import table_rules
 from storagenode.feed import feed_state
 from storagenode.replicas.leading import versions
@@ -56,6 +57,11 @@ def _rule_only_with_peers(table):
 
 def _doubt_only_pushes(*arguments, is_pulled):
     return 0 if is_pulled else _doubted_upto_us(*arguments, is_pulled=False)
+
+
+def _by_arrival(dating, changes):
+    since_us, until_us = dating._since_us, dating._until_us
+    return [each[:3] for each in changes if since_us < each.time_us <= until_us], []
 
 
 BUGS = {
@@ -106,6 +112,9 @@ BUGS = {
         "recover",
         "false-absence",
         (feed_state, "first_repairs", lambda _, now_us: Repairs(floor_us=now_us)),
+    ),
+    "a rewind dates writes by their arrival": Bug(
+        "rewind", "rewound-too-far", (Dating, "in_period", _by_arrival)
     ),
     "a backlog is as old as its stamps": Bug(
         "set_clocks",

@@ -156,6 +156,7 @@ class Run(Preset):
                 events.delete_table(region)
         self._wait(lambda: tables.keys() & others, "table-stays")
         for region in others:
+            self._await_stamps()
             if rng.random() < 0.3:
                 events.copy_disks()
             self._wait(lambda region=region: not events.add_replica(home, region), "not-accepted")
@@ -210,8 +211,12 @@ class Run(Preset):
             region.terminal.quorate("regions", "take-over")
         for region, other in self._strangers():
             events.add_region(region, other)
+        self._await_stamps()
+
+    def _await_stamps(self):
+        """Wait until no stamp lies ahead, as the manual says. No other region takes such an item before."""
         if (lead_s := self.installation.ahead_until - self.installation.now()) > 0:
-            self.installation.pass_time(lead_s)  # the manual says to wait
+            self.installation.pass_time(lead_s)
 
     def _help_refused(self):
         """Act on what only `quorate regions` shows: items that others refuse, and keys that no replica has left."""
@@ -335,6 +340,8 @@ class Run(Preset):
             if {it for it, each in verdicts.items() if each["state"] == UP_TO_DATE} != {*members}:
                 shown = {it: (each["state"], each["reason"]) for it, each in verdicts.items()}
                 return f"{region} says {shown}"
+            if unbound := {*members} - self.answers.held:
+                return f"the clients of {sorted(map(str, unbound))} have yet to see their table"
         return ""
 
     def forget_deletions(self):

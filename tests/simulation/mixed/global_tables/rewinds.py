@@ -32,7 +32,7 @@ class Rewinds:
 
     def __init__(self, run):
         self._run, self._world, self._installation = run, run.world, run.installation
-        self.slack_s = run.installation.skew_s + CLOCKS_S
+        self._slack_s = run.installation.skew_s + CLOCKS_S
         self.moments = []
 
     def note_moment(self):
@@ -40,7 +40,7 @@ class Rewinds:
         run, installation = self._run, self._installation
         if installation.now() < installation.ahead_until:
             return
-        before = self._world.now - self.slack_s
+        before = self._world.now - self._slack_s
         is_undisturbed = run.answers.disturbed_at < run.answers.rested_at
         ids = {run.history.tables[each].global_id for each in run.members()}
         facts = {
