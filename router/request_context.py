@@ -38,11 +38,11 @@ class RequestContext:
         "read_units",
         "refusal",
         "request_id",
+        "time_remaining_s",
         "timeline",
         "write_units",
     )
 
-    time_remaining_s: float | None = None
     is_region: bool = False
     transport: str = "HTTP"
 
@@ -134,6 +134,7 @@ class RequestContext:
 
     def __init__(self, request_id: bytes) -> None:
         self.request_id = request_id
+        self.time_remaining_s: float | None = None
         self.read_units = self.write_units = 0.0
         self.principal: Principal | None = None
         self.refusal: DynamoDBError | None = None

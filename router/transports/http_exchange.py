@@ -37,7 +37,6 @@ class Exchange(HttpContext):
         "data",
         "is_head",
         "keep_alive",
-        "time_remaining_s",
     )
 
     def __init__(

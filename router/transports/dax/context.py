@@ -74,14 +74,13 @@ class Client:
 class DaxContext(RequestContext):
     """The context of a DAX request, and of the requests to DynamoDB that it leads to."""
 
-    __slots__ = ("_client", "time_remaining_s")
+    __slots__ = ("_client",)
 
     transport = "DAX"
 
     def __init__(self, request_id: bytes, client: Client) -> None:
         super().__init__(request_id)
         self._client = client
-        self.time_remaining_s = None
 
     def acting_as(self, principal: Principal) -> "DaxContext":
         """Return a context for the same request and client, but with another principal."""

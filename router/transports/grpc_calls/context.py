@@ -89,7 +89,7 @@ class GrpcContext(RequestContext):
         unsent_bytes: The size of its answer, while that waits for a client which reads slowly.
     """
 
-    __slots__ = ("call", "time_remaining_s", "unsent_bytes")
+    __slots__ = ("call", "unsent_bytes")
 
     transport = "gRPC"
 

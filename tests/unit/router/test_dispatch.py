@@ -110,14 +110,13 @@ def test_a_coroutine_answers_with_members_or_bytes():
 
 
 def test_deadlines():
-    class Hurried(RequestContext):
-        time_remaining_s = 1.5
-
+    hurried = RequestContext(b"")
+    hurried.time_remaining_s = 1.5
     harness = Harness()
     metrics = harness.metrics.operation("GetItem")
     call = Call(harness.services, metrics, RequestContext(b""), print)
     assert call.deadline == harness.time + REQUEST_TIMEOUT_S
-    assert Call(harness.services, metrics, Hurried(b""), print).deadline == harness.time + 1.5
+    assert Call(harness.services, metrics, hurried, print).deadline == harness.time + 1.5
 
 
 def test_requests_are_counted():
