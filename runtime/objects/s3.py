@@ -28,7 +28,7 @@ from runtime.objects.s3_errors import (
     WrongRegion,
     store_error,
 )
-from runtime.objects.s3_listing import PAGE_OBJECTS, etag_of, exists, has_keys, walk
+from runtime.objects.s3_listing import PAGE_OBJECTS, etag_of, exists, has_keys, level, walk
 from runtime.objects.s3_service import (
     OWN,
     RenewedKey,
@@ -448,10 +448,10 @@ class S3Store:
         folder = self._folder(self._prefix + prefix)
 
         async def names(attempt: Attempt) -> list[str]:
-            found = await attempt.client.list_with_delimiter_async(folder or None)
+            found = await level(attempt.client, folder, folder)
             return [
                 path[len(folder) :]
-                for path in sorted(found["common_prefixes"])
+                for path in sorted(key[:-1] for key, each in found.items() if each is None)
                 if not self._is_closed(f"{path}/") and await has_keys(attempt.client, path)
             ]
 

@@ -66,7 +66,10 @@ class ObjectStore(Protocol):
         """
 
     def objects(self, prefix: str, after: str = "") -> AsyncIterator[Listed]:
-        """List the objects whose keys begin with `prefix` as a text and are above `after`, in the order of keys."""
+        """List the objects whose keys begin with `prefix` as a text and are above `after`, in the order of keys.
+
+        Callers act on what is absent, so a listing that cannot be completed raises instead of ending.
+        """
 
     async def folders(self, prefix: str) -> list[str]:
         """List, in order, the names of the folders directly below `prefix` (empty, or ending in `/`)."""

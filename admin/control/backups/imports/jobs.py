@@ -139,7 +139,7 @@ class ImportJobs:
             message = f"More than {OBJECTS_MAX} objects begin with the prefix"
             raise _Failed(Failure("S3ObjectsCountLimitExceeded", message))
         ratio = 1 if row.request.InputCompressionType == "NONE" else COMPRESSION_RATIO
-        args = {**job.args, "size_bytes": found.size_bytes * ratio}
+        args = {**job.args, "size_bytes": found.size_bytes * ratio, "listed": found.size_bytes}
         following = replace(job, step=Step.PLACE, args=args, version=job.version + 1)
         await self._catalog.write([update(following)])
         return following
@@ -165,6 +165,7 @@ class ImportJobs:
                         await self._write(job, table, sorter, tally, Step.FILL)
                     raise
                 if batch is None:
+                    _check_all_read(job, tally.row)
                     return await self._write(job, table, sorter, tally, Step.SETTLE)
                 tally.add(batch)
                 await asyncio.to_thread(sorter.add, batch.content.items)
@@ -233,6 +234,14 @@ async def _pages(sorter: Sorter) -> AsyncIterator[list[ArchivedItem]]:
     pages = sorter.pages()
     while (page := await asyncio.to_thread(next, pages, None)) is not None:
         yield page
+
+
+def _check_all_read(job: JobRow, row: ImportRow) -> None:
+    """Raise `_Failed` if the listing has ended before as much was read as the first listing had shown."""
+    read, listed = row.position.stored_bytes, int(job.args.get("listed", 0))
+    if read < listed:
+        message = f"The prefix had {listed} bytes when the import began, and its listing has ended after {read}"
+        raise _Failed(Failure("ObjectModifiedInS3DuringImport", message))
 
 
 def _failed(row: ImportRow, failure: Failure) -> ImportRow:

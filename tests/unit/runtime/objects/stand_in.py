@@ -5,6 +5,7 @@ import threading
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
+from xml.sax.saxutils import escape, unescape
 
 PAGE_OBJECTS = 2
 MODIFIED = "<LastModified>2026-01-01T00:00:00Z</LastModified>"
@@ -12,6 +13,12 @@ MODIFIED = "<LastModified>2026-01-01T00:00:00Z</LastModified>"
 
 def refusal(status, code, details="", headers=()):
     return status, f"<Error><Code>{code}</Code>{details}</Error>".encode(), dict(headers)
+
+
+def without_tokens(request):
+    """A rule: pages say `IsTruncated`, but have no continuation token."""
+    is_listing = "list-type" in request.query
+    return (200, request.listing(has_token=False).encode(), {}) if is_listing else None
 
 
 class Request(BaseHTTPRequestHandler):
@@ -45,7 +52,7 @@ class Request(BaseHTTPRequestHandler):
         if "delete" in self.query:
             keys = re.findall("<Key>(.*?)</Key>", self.body.decode())
             for key in keys:
-                content.pop(key, None)
+                content.pop(unescape(key), None)
             deleted = "".join(f"<Deleted><Key>{key}</Key></Deleted>" for key in keys)
             return 200, f"<DeleteResult>{deleted}</DeleteResult>".encode(), {}
         if self.command == "PUT":
@@ -66,17 +73,28 @@ class Request(BaseHTTPRequestHandler):
             return refusal(416, "InvalidRange")
         return 206, part, {"content-range": f"bytes {first}-{first + len(part) - 1}/{len(data)}"}
 
-    def listing(self):
+    def listing(self, has_token=True):
         content, query = self.server.content, self.query
         after = query.get("continuation-token") or query.get("start-after", "")
-        keys = sorted(k for k in content if k.startswith(query.get("prefix", "")) and k > after)
-        page = keys[:PAGE_OBJECTS]
+        prefix, is_level = query.get("prefix", ""), "delimiter" in query
+
+        def entry(key):
+            name, slash, _ = key[len(prefix) :].partition("/")
+            return (prefix + name + slash, bool(slash)) if is_level else (key, False)
+
+        every = {entry(key) for key in list(content) if key.startswith(prefix)}
+        entries = sorted(each for each in every if each[0] > after)
+        page = entries[: self.server.page_objects]
         parts = [
-            f"<Contents><Key>{key}</Key><Size>{len(content[key])}</Size>{MODIFIED}</Contents>"
-            for key in page
+            f"<CommonPrefixes><Prefix>{escape(key)}</Prefix></CommonPrefixes>"
+            if is_folder
+            else f"<Contents><Key>{escape(key)}</Key><Size>{len(content.get(key, b''))}</Size>"
+            f'<ETag>"1"</ETag>{MODIFIED}</Contents>'
+            for key, is_folder in page
         ]
-        if page != keys:
-            parts.append(f"<NextContinuationToken>{page[-1]}</NextContinuationToken>")
+        parts.append(f"<IsTruncated>{str(page != entries).lower()}</IsTruncated>")
+        if page != entries and has_token:
+            parts.append(f"<NextContinuationToken>{escape(page[-1][0])}</NextContinuationToken>")
         return f"<ListBucketResult>{''.join(parts)}</ListBucketResult>"
 
     def multipart(self):
@@ -97,6 +115,7 @@ class Request(BaseHTTPRequestHandler):
 def stand_in():
     with ThreadingHTTPServer(("127.0.0.1", 0), Request) as server:
         server.content, server.parts, server.seen, server.rule = {}, {}, [], lambda _: None
+        server.page_objects = PAGE_OBJECTS
         server.url = f"http://127.0.0.1:{server.server_port}"
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()

@@ -139,7 +139,7 @@ async def test_owner_and_encryption_are_sent_as_asked_and_signed(server):
     await store.put("k", b"1")
     await store.get("k")
     await keys(store)
-    put, get, _ = (request.headers for request in server.seen)
+    put, get, *_ = (request.headers for request in server.seen)
     assert (
         put["x-amz-expected-bucket-owner"] == get["x-amz-expected-bucket-owner"] == "123456789012"
     )

@@ -95,13 +95,14 @@ async def test_an_upload_outlasts_its_key(server, tmp_path):
 async def test_a_request_that_a_renewal_overtakes_is_repeated(server, tmp_path):
     key = Keys(server, tmp_path)
 
-    def revoke_every_other(_):
-        if len(server.seen) % 2:
+    def revoke_often(request):
+        # It takes two requests in a row to end a listing.
+        if len(server.seen) % (3 if "list-type" in request.query else 2) == 1:
             key.renew()
             return refusal(403, "InvalidAccessKeyId")
         return None
 
-    server.rule = revoke_every_other
+    server.rule = revoke_often
     store, names = bucket_of(server, key.variables), list("abcdefghijklm")
     server.content |= dict.fromkeys(names, b"1")
     await store.put("a", b"a" * 10)
