@@ -17,6 +17,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -142,6 +143,29 @@ def list_files(directory: Path, suffix: str) -> list[Path]:
         return sorted(path for path in directory.iterdir() if path.suffix == suffix)
     except FileNotFoundError:
         return []
+
+
+def list_matching(directory: Path, pattern: str, holding: str = "") -> list[Path]:
+    """Return a directory's entries that fit a shell's pattern, sorted; none if it does not exist.
+
+    With `holding`, only the folders that have an entry of that name. A folder that cannot be read raises `OSError`,
+    except for the `lost+found` at the root of a volume, which is left out.
+    """
+    try:
+        names = sorted(name for name in os.listdir(directory) if name != "lost+found")
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    found = (directory / name for name in names if fnmatchcase(name, pattern))
+    return [path for path in found if not holding or exists(path / holding)]
+
+
+def exists(path: Path) -> bool:
+    """Whether a file or folder exists. If that is unknown it raises `OSError`, where Python 3.14 says no."""
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
 
 
 def allocate(descriptor: int, offset: int, length: int) -> None:

@@ -1,4 +1,4 @@
-"""The store on LevelDB: only this file, `leveldb_cursors`, `leveldb_seeking` and `leveldb_unmapped` call plyvel.
+"""The store on LevelDB: only this file and some of the `leveldb_` files beside it call plyvel.
 
 Durability: LevelDB writes its own log without syncing it, which is all that is needed: what was applied is in
 the synced raft log until a checkpoint. `make_durable` makes LevelDB write its memory table to a synced file: a
@@ -34,9 +34,9 @@ from itertools import count, pairwise
 from pathlib import Path
 from typing import Any, cast
 
-from runtime import system
+from runtime import durable, system
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_log, leveldb_unmapped
+from storagenode.engines import leveldb_creation, leveldb_log, leveldb_unmapped
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.engine import (
     Cursor,
@@ -445,7 +445,10 @@ class LevelEngine(PlainEngine):
 
     def _unused_files(self) -> set[str]:
         """The names of the logs and tables that LevelDB has done with, but which are still on the disk."""
-        files = [*self._directory.iterdir(), *self._directory.glob(f"{_SECOND_NAMES}/*")]
+        files = [
+            *self._directory.iterdir(),
+            *system.list_matching(self._directory / _SECOND_NAMES, "*"),
+        ]
         used = {*self._logs(), *(f"{number:06d}.ldb" for number, _ in self._tables())}
         return {each.name for each in files if each.suffix in (".ldb", ".log")} - used
 
@@ -573,8 +576,10 @@ class LevelEngine(PlainEngine):
 def _open(directory: Path, **options: object) -> Any:
     plyvel()  # raises before anything is written
     context = f"cannot open the engine in {directory}: "
+    durable.make_folder(directory)
     try:
         leveldb_unmapped.prevent_mapping(directory / _SCRATCH)
+        leveldb_creation.create_if_missing(directory)
     except (plyvel().Error, leveldb_unmapped.StillMapped) as error:
         raise EngineFailure(f"{context}{error}") from error
     try:
@@ -604,15 +609,20 @@ def _open(directory: Path, **options: object) -> Any:
 
 
 def _open_as_it_is(directory: Path, options: dict[str, object]) -> Any:
-    return plyvel().DB(
+    database = plyvel().DB(
         str(directory),
-        create_if_missing=True,
         paranoid_checks=True,
         write_buffer_size=WRITE_BUFFER_BYTES,
         bloom_filter_bits=BLOOM_BITS_PER_KEY,
         max_file_size=TABLE_BYTES,
         **options,
     )
+    try:
+        system.sync_directory(directory)  # LevelDB has replaced `CURRENT`, and does not sync that
+    except OSError:
+        database.close()
+        raise
+    return database
 
 
 def _size_of(directory: Path, number: int) -> int | None:
