@@ -96,11 +96,12 @@ test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, t
 test-long: $(GENERATED)
 	@$(BIN)/python -m pytest -q --long -m long $(PYTEST_ARGS)
 
-lint: $(GENERATED) ## check style, formatting, import layers and file sizes
+lint: $(GENERATED) ## check style, formatting, import layers, file sizes and calls on files
 	@$(BIN)/ruff check --quiet .
 	@$(BIN)/ruff format --quiet --check --diff .
 	@$(BIN)/lint-imports --no-logo > $(VENV)/lint-imports.log || { cat $(VENV)/lint-imports.log; exit 1; }
 	@$(BIN)/python -m tests.file_sizes
+	@$(BIN)/python -m tests.file_calls
 	@echo "lint: clean"
 
 types: $(GENERATED) ## check types with mypy --strict

@@ -142,6 +142,7 @@ def _run(flags: argparse.Namespace) -> int:
         ClusterFileError,
         CommandFailed,
         NotAdmitted,
+        PermissionError,
         PortTaken,
     ) as error:
         print(f"quorate: {error}", file=sys.stderr)

@@ -23,7 +23,6 @@ the next version into `node.json`, which is checked before all else. `node.json`
 """
 
 import contextlib
-import glob
 import logging
 import os
 import re
@@ -453,5 +452,7 @@ def set_aside(path: Path, reason: str) -> Path:
 
 
 def _set_aside(path: Path) -> Iterator[Path]:
-    yield from path.parent.glob(f"{glob.escape(path.name)}.damaged-*")
-    yield from path.glob("damaged-*")
+    # By their names: a node may have no right to list the folder that its directory lies in.
+    beside = (path.with_name(f"{path.name}.damaged-{n}") for n in range(1, ASIDE_MAX + 1))
+    yield from filter(system.exists, beside if path.name else ())
+    yield from system.list_matching(path, "damaged-*")

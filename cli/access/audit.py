@@ -26,6 +26,7 @@ from cli.connecting.flags import find_admin
 from cli.local.cluster_file import ClusterFileError
 from cli.local.local_cluster import AUDIT_FILE
 from proto import admin_pb2
+from runtime import system
 from runtime.audit.events import EVENT_BYTES_MAX
 from runtime.audit.files import generations
 from runtime.settings.audit import AUDIT, FILE_PREFIX
@@ -133,7 +134,10 @@ def _sources(flags: argparse.Namespace) -> list[Iterator[bytes | None]]:
     try:
         admin, cluster = find_admin(flags)
     except ClusterFileError:  # the cluster is stopped, or each region has a folder
-        files = [*flags.data_dir.glob(AUDIT_FILE), *flags.data_dir.glob(f"*/{AUDIT_FILE}")]
+        files = system.list_matching(flags.data_dir, AUDIT_FILE)
+        files += [
+            each / AUDIT_FILE for each in system.list_matching(flags.data_dir, "*", AUDIT_FILE)
+        ]
         if not files:
             raise
         return [_file_lines(file) for file in files]

@@ -16,6 +16,7 @@ from cli.connecting.flags import find_admin
 from cli.local.cluster_file import NoCluster
 from cli.local.held_nodes import held_nodes
 from cli.operating.partitions import Failed
+from runtime import system
 from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.needs import Kind
 from runtime.process.key_files import check_retirement, retire_master_key
@@ -27,7 +28,7 @@ def remove_master_key(flags: argparse.Namespace, out: TextIO, err: TextIO) -> in
     admin = _admin_of(flags)
     if admin is not None:
         _demand_proof(admin, ids, flags, err)
-    elif any(flags.file.resolve().parent.glob("*/node.json")):
+    elif _may_have_nodes(flags.file.resolve().parent):
         demand_consent(
             f"{flags.file} lies beside data that may need the key, and `quorate local` cannot be asked",
             "--without-proof",
@@ -41,6 +42,13 @@ def remove_master_key(flags: argparse.Namespace, out: TextIO, err: TextIO) -> in
         file=out,
     )
     return 0
+
+
+def _may_have_nodes(folder: Path) -> bool:
+    try:
+        return bool(system.list_matching(folder, "*", "node.json"))
+    except PermissionError:
+        return True
 
 
 def _id_of(key: str) -> str:
@@ -70,7 +78,9 @@ def _admin_of(flags: argparse.Namespace) -> AdminTarget | None:
 
 def _holds_data(data_dir: Path) -> bool:
     """Whether a directory has a cluster, or one for each of several regions."""
-    return any(map(held_nodes, (data_dir, *data_dir.glob("*/"))))
+    return any(
+        map(held_nodes, (data_dir, *filter(Path.is_dir, system.list_matching(data_dir, "*"))))
+    )
 
 
 def _demand_proof(

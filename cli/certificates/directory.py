@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from cli.certificates.issuing import KeyPair, host_name, issue, new_authority
-from runtime import durable
+from runtime import durable, system
 from runtime.process.privacy import private_folder
 from runtime.process.tls.roles import (
     AUTHORITIES_FILE,
@@ -42,7 +42,8 @@ class CertificateDirectory:
 
     def certificates(self) -> dict[str, x509.Certificate]:
         """The issued certificates, by the names of their folders."""
-        files = sorted(self._path.glob(f"[!.]*/{CERTIFICATE_FILE}"))
+        folders = set(system.list_matching(self._path, "[!.]*")) - {self._authority_file.parent}
+        files = filter(system.exists, (each / CERTIFICATE_FILE for each in sorted(folders)))
         return {file.parent.name: read_certificates(file)[0] for file in files}
 
     def create_cluster(self, hosts: Sequence[str], days: int) -> list[str]:

@@ -7,6 +7,7 @@ from typing import Final
 from cli.local.local_cluster import DEFAULT_STORAGE_NODES, ZONES
 from cli.local.ports import remembered_ports
 from cli.local.stretch import stretch_regions
+from runtime import system
 
 _NAME: Final = re.compile(r"storage-(.+)-(\d{1,2})")
 _CONTENT: Final = ("node.json", "log", "engine")
@@ -15,9 +16,9 @@ _CONTENT: Final = ("node.json", "log", "engine")
 def held_nodes(data_dir: Path) -> list[tuple[str, str]]:
     """Names and zones of the storage nodes that have data there, in the order in which they were added."""
     found, zones = [], stretch_regions(data_dir) or ZONES
-    for folder in data_dir.glob("storage-*"):
+    for folder in system.list_matching(data_dir, "storage-*"):
         name = _NAME.fullmatch(folder.name)
-        if name and name[1] in zones and any((folder / part).exists() for part in _CONTENT):
+        if name and name[1] in zones and any(system.exists(folder / part) for part in _CONTENT):
             found.append((int(name[2]), name[1], folder.name))
     return [(name, az) for _, az, name in sorted(found)]
 

@@ -10,7 +10,7 @@ import msgspec
 
 from datamodel.catalog.regions import is_region_name
 from quorate._local.flags import NAME
-from runtime import durable
+from runtime import durable, system
 from runtime.settings.backups import BACKUPS_FOLDER
 from storagenode.data_directory import DamagedDirectory, ForeignDirectory
 
@@ -24,7 +24,7 @@ SEEDING_FILE: Final = "seeding"
 
 def check_regions(data_dir: Path, regions: Collection[str]) -> None:
     """Raise `ForeignDirectory` if a stored region is left out: its tables would seem lost, or stop replicating."""
-    names = (file.parent.name for file in data_dir.glob(f"{NAME}-*/node.json"))
+    names = (each.name for each in system.list_matching(data_dir, f"{NAME}-*", "node.json"))
     held = sorted(filter(is_region_name, (name.removeprefix(f"{NAME}-") for name in names)))
     if not set(held) <= set(regions):
         raise ForeignDirectory(f"it holds other regions; pass --regions {','.join(held)}")

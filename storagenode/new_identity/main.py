@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from raft.group import NewerRelease
+from runtime import system
 from runtime.cluster.copies import copy_id
 from runtime.settings.flags import FlagParser
 from storagenode.data_directory import DamagedDirectory, DataDirectory, DirectoryInUse
@@ -69,7 +70,7 @@ def node_paths(path: Path) -> list[Path]:
     """
     if (path / "node.json").is_file():
         return [path.resolve()]
-    found = [file.parent for file in sorted(path.glob("storage-*/node.json"))]
+    found = system.list_matching(path, "storage-*", "node.json")
     found = [each.resolve() for each in found if ".damaged-" not in each.name]
     if not found:
         raise Refused(f"{path} holds no data of a storage node")

@@ -17,6 +17,7 @@ from cli.seeding.templates.inputs import Inputs
 from cli.seeding.templates.properties import is_mistyped, oddities, stray_parts
 from cli.seeding.values import Unusable, Value, kind_of, text_of
 from datamodel.catalog.cluster_backups.wording import some
+from runtime import system
 
 NESTING_MAX: Final = 10
 """Maximum depth of nested stacks. It stops a template that includes itself."""
@@ -495,7 +496,7 @@ class Stack(Functions):
             return _first_file(folder / location.replace("\\", "/"))
         # The CDK uploads a template under its hash, which its lists of assets lead back to the file.
         digest = location.rpartition("/")[2].removesuffix(".json")
-        for file in sorted(folder.glob("*.assets.json")):
+        for file in system.list_matching(folder, "*.assets.json"):
             source = Value(self._deployment.files.include(file), file)["files"][digest]["source"]
             if source.get():
                 return _first_file(folder / source["path"].text())
