@@ -49,7 +49,7 @@ EXCEPTIONS = {
     ),
     "storagenode/data_directory.py": (
         {WRITE, RENAME, MKDIR},
-        "on a failing disk, a note counts even if empty, and setting aside tells a failed rename from a failed sync",
+        "on a failing disk even an empty note counts, and a failed rename is not a failed sync",
     ),
     "cli/analytics/files.py": ({WRITE}, "`folders.publish` syncs and renames them"),
     "deploy/image/deployment_secrets/volumes.py": (

@@ -1,7 +1,7 @@
 """A model of power cuts under a real folder. It learns of each sync, and keeps no more than POSIX promises.
 
 A file has the content of its last sync, and a folder the names of its last sync. A cut is also modelled the other
-way round, as file systems that write metadata first allow: all names and lengths last, and unsynced bytes are zeros.
+way round, as some file systems allow: all names and lengths last, and unsynced bytes are zeros.
 
 `in_this_process` sees the syncs of Python code. `in_children` sees those of C too, through `LD_PRELOAD`.
 """
