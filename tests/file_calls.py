@@ -1,6 +1,6 @@
 """Lint: the source writes files through `runtime.durable`, and lists folders with calls that report errors.
 
-Run as `python -m tests.file_calls`. Ruff's banned-api cannot do this, since it does not see the methods of a `Path`.
+Run as `python -m tests.file_calls`. Ruff's banned-api does not see the methods of a `Path`.
 A file that must make such a call is named in `EXCEPTIONS`, with the reason.
 """
 

@@ -17,7 +17,7 @@ _CURRENT: Final = "CURRENT"
 
 
 def create_if_missing(directory: Path) -> None:
-    """Make a store in an existing directory, unless that has one, or data of one. Raises `OSError`, `plyvel.Error`."""
+    """Make a store in a directory, unless that has one, or data of one. Raises `OSError`, `plyvel.Error`."""
     draft = directory / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     for file in directory.iterdir():

@@ -205,7 +205,7 @@ def test_a_table_that_vanishes_or_changes_its_length_is_noticed(
     else:
         with table.open("r+b") as file:
             file.truncate(size)
-    with pytest.raises(EngineDamage, match=r"table 5 is missing or not \d+ bytes long"):
+    with pytest.raises(EngineDamage, match=r"table 7 is missing or not \d+ bytes long"):
         engine.check_files()
     if size != LONGER:
         with pytest.raises(EngineDamage):
