@@ -12,7 +12,8 @@ from tests.unit.storagenode.test_node import Rig
 
 @pytest.mark.parametrize(("written_per_turn", "turns"), [(0, 20), (500, 4)])
 def test_an_archive_reads_faster_than_its_partition_writes(monkeypatch, written_per_turn, turns):
-    replica, slices = SimpleNamespace(group_id=7, feed_position=5_000), []
+    feed, slices = SimpleNamespace(rules=None), []
+    replica = SimpleNamespace(group_id=7, feed_position=5_000, feed=feed, start=b"", end=b"z")
 
     def write():
         replica.feed_position += written_per_turn
@@ -21,7 +22,7 @@ def test_an_archive_reads_faster_than_its_partition_writes(monkeypatch, written_
         slices.append(last - after)
         asyncio.get_running_loop().call_soon(write)
         for position in range(after + 1, last + 1):
-            yield SimpleNamespace(key=b"k", new=b"", has_undo=False, position=position)
+            yield SimpleNamespace(key=b"k", new=b"", has_undo=False, position=position, cause=0)
 
     async def read_backlog():
         asyncio.get_running_loop().call_soon(write)
@@ -34,7 +35,7 @@ def test_an_archive_reads_faster_than_its_partition_writes(monkeypatch, written_
         return await archiver._Archive._read_changes(archive, 5_000)
 
     monkeypatch.setattr(archiver, "read_feed_as", read)
-    assert len(asyncio.run(read_backlog())) == 5_000
+    assert len(asyncio.run(read_backlog())[0]) == 5_000
     assert len(slices) == turns
 
 

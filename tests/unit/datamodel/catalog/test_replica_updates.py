@@ -76,7 +76,7 @@ def test_a_replica_comes_and_goes():
     assert table_rules(gone).replication.peers == ["eu-west-1"], "its last changes are taken"
     replicas = (TableReplica("eu-west-1", "DELETING", is_gone=True),)
     gone = replace(gone, replication=replace(gone.replication, replicas=replicas))
-    assert table_rules(gone).replication is None, "it gets nothing any more"
+    assert table_rules(gone).replication.peers == [], "it gets nothing any more"
 
 
 def test_a_table_keeps_the_stream_that_it_has():

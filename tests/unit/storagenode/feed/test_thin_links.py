@@ -11,6 +11,7 @@ from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.regions import Replication, TableReplica
+from proto.replication_pb2 import ApplyResponse
 from proto.wire.feed_messages import TableRules
 from proto.wire.region_messages import COPY_DONE, RegionRule, SentTo
 from storagenode.feed.feed_state import FeedState
@@ -88,6 +89,7 @@ class Link:
             raise failure(grpc.StatusCode.UNAVAILABLE)
         self.arrived.update({each.key: group for each in request.versions})
         self.last_s = now()
+        return ApplyResponse()
 
     def node(self):
         replication = Replication("id", "here", (TableReplica(THERE, "ACTIVE"),))

@@ -26,9 +26,16 @@ STORED = Path(__file__).with_name("0.17.5.snapshot")
 NOTE = group_key(INSTALLING, 7), msgspec.msgpack.encode(["7.snapshot", [[b"da", b"dz"]]])
 
 
+def stored_source():
+    """The leader whose snapshot is stored."""
+    world = filled("bcd")
+    world.replica.written_us = None
+    return world
+
+
 def left_with(directory, data, stale, *mutations):
     """Start a node that has this staging file, of the items b, c and d."""
-    rig = Transfers(directory, filled("bcd"), stale)
+    rig = Transfers(directory, stored_source(), stale)
     if data is not None:
         (directory / "7.snapshot").write_bytes(data)
     rig.engine.write(mutations)
@@ -78,7 +85,7 @@ def test_the_installation_of_a_closed_replica_is_undone_in_the_background(tmp_pa
 
 
 def test_an_older_receiver_gets_the_chunks_that_its_own_release_sends(monkeypatch):
-    world, stored = filled("bcd"), list(stored_chunks(STORED, PLAIN))
+    world, stored = stored_source(), list(stored_chunks(STORED, PLAIN))
     # The state has more fields now, which that release ignores. They would change every running checksum.
     older = stored[0].head.state
 
@@ -110,7 +117,7 @@ def test_the_note_of_a_blank_replica_that_an_older_release_has_filled_is_dropped
     note = group_key(COPYING, 7), stored
     assert left_with(tmp_path, None, None, note).node.copies.progress() == {7: (20, 30)}
     rig = left_with(tmp_path, None, filled("bcd"), note)
-    rig.replica.is_copy = True  # that release has left no such mark
+    rig.replica.is_copy, rig.replica.written_us = True, None  # that release has left neither
     assert rig.is_copied
     with pytest.raises(NewerRelease):
         left_with(tmp_path, None, None, (note[0], b"\x91\x02"))
