@@ -7,7 +7,7 @@ follow its request, its gRPC method and its place in the docs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -39,8 +39,9 @@ class Wording:
         values: Faults of values, and of what comes with them, in the newer form.
         envelope: What is wrong with a request by itself stands behind `wording.ENVELOPE`.
         java_numbers: Numbers are read as Java's BigDecimal reads them.
-        alone: Members whose unknown value is reported alone, without checking the others.
-        last: Members of which each is checked only when all before it and all others are right.
+        alone: Members that are checked first, one by one. Only the first that is wrong is reported.
+        last: Members that are checked last, in the same way.
+        bare: Those of both that are reported without the number of errors before them.
         hides_values: What breaks a member's constraint is not shown.
     """
 
@@ -50,6 +51,7 @@ class Wording:
     java_numbers: bool = False
     alone: tuple[str, ...] = ()
     last: tuple[str, ...] = ()
+    bare: tuple[str, ...] = ()
     hides_values: bool = False
 
 
@@ -158,16 +160,23 @@ SCALING_PREFIX: Final = "AutoScaling."
 """The prefix that distinguishes the names of auto scaling's operations from those of DynamoDB."""
 
 OLDER: Final = Wording()
-_WRITING: Final = Wording(members=True, values=True, envelope=True)
+_WRITING: Final = Wording(members=True, values=True, envelope=True, last=("ConditionalOperator",))
 _READING: Final = Wording(members=True, values=True)
-_UPDATING: Final = Wording(members=True, values=True, envelope=True, alone=("ReturnValues",))
-_QUERYING: Final = Wording(
-    members=True,
-    values=True,
-    alone=("ConditionalOperator",),
-    last=("ReturnConsumedCapacity", "Select"),
+_UPDATING: Final = replace(
+    _WRITING,
+    alone=(
+        "TableName",
+        "ReturnValues",
+        "ReturnValuesOnConditionCheckFailure",
+        "ReturnItemCollectionMetrics",
+        "ReturnConsumedCapacity",
+    ),
+    bare=("ReturnValuesOnConditionCheckFailure", "ReturnConsumedCapacity"),
 )
-_SCANNING: Final = Wording(members=True, values=True, last=("ReturnConsumedCapacity", "Select"))
+_PAGING: Final = replace(
+    _READING, last=("ConditionalOperator", "Select"), bare=("ConditionalOperator",)
+)
+_SEARCHING: Final = replace(_READING, alone=("TableName",), bare=("TableName",))
 # The older wording, in 28 of 33 regions and more (transactions: 30). All table operations use it too.
 _JAVA: Final = Wording(java_numbers=True)
 # (Its values moved by November 2026, as ExtendDB measured.)
@@ -205,9 +214,9 @@ _ROWS: Final = (
     Operation("GetItem", _READ, one_table, _READING),
     Operation("UpdateItem", _WRITE, one_table, _UPDATING),
     Operation("DeleteItem", _WRITE, one_table, _WRITING),
-    Operation("Query", _READ, _table_or_index, _QUERYING),
-    Operation("Scan", _READ, _table_or_index, _SCANNING),
-    Operation("SearchVectors", _READ, _table_or_index, _READING),
+    Operation("Query", _READ, _table_or_index, _PAGING),
+    Operation("Scan", _READ, _table_or_index, _PAGING),
+    Operation("SearchVectors", _READ, _table_or_index, _SEARCHING),
     Operation("BatchGetItem", _READ, _keys_of_items, _READING),
     Operation("BatchWriteItem", _WRITE, _keys_of_items, _JAVA),
     Operation("ExecuteStatement", _STATEMENT, _none),

@@ -2,16 +2,16 @@
 
 Both walk a decoded JSON value along the shapes of `service_model.json`. The type walk goes in the order of the
 document and stops at the first mismatch; the constraint walk collects up to ten failures in the service's
-order. Texts are the service's, Java class names included: clients and their tests match on them.
+order. Texts are the service's: clients and their tests match on them.
 
-Source of the texts: dynalite's and dynamodb-conformance's recordings of the service.
+Source of the texts: dynalite's, dynamodb-conformance's and dynoxide's recordings of the service.
 """
 
 import re
 import sys
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 
@@ -21,6 +21,7 @@ from datamodel.api.shape_rules import (
     FAILURES_MAX,
     MEMBER_CONSTRAINTS,
     MEMBER_ORDER,
+    NEWER_ENUM_ORDER,
     NEWER_ENUMS,
     NEWER_MEMBER_ORDER,
     REQUIRED_UNLESS,
@@ -38,26 +39,21 @@ from datamodel.items.encoded_values import EncodedMembers
 ShapeDefinition = Mapping[str, Any]
 Shapes = Mapping[str, ShapeDefinition]
 
-_CLASS_PREFIX: Final = "com.amazonaws.dynamodb.v20120810."
 _MAP_NOT_EXPECTED: Final = "Start of structure or map found where not expected"
-_PARAMETERIZED: Final = (
-    "class sun.reflect.generics.reflectiveObjects.ParameterizedTypeImpl cannot be cast to class "
-    "java.lang.Class (sun.reflect.generics.reflectiveObjects.ParameterizedTypeImpl and java.lang.Class "
-    "are in module java.base of loader 'bootstrap')"
-)
 _JAVA_CLASS: Final = {
-    "blob": "java.nio.ByteBuffer",
-    "boolean": "java.lang.Boolean",
-    "double": "java.lang.Double",
-    "integer": "java.lang.Integer",
-    "long": "java.lang.Long",
-    "string": "java.lang.String",
-    "timestamp": "java.util.Date",
+    "blob": "ByteBuffer",
+    "boolean": "Boolean",
+    "double": "Double",
+    "integer": "Integer",
+    "long": "Long",
+    "string": "String",
+    "timestamp": "Date",
 }
+_decode_json: Final = msgspec.json.Decoder(float_hook=float).decode
 _INTEGER_RANGE: Final = {"integer": (-(2**31), 2**31 - 1), "long": (-(2**63), 2**63 - 1)}
 # Deeper attribute values are left as they are: no valid one nests that deep, and whoever checks values says so.
 _ATTRIBUTE_VALUE_DEPTH_MAX: Final = 64
-_ECHO_LENGTH_MAX: Final = 100_000
+ECHO_LENGTH_MAX: Final = 100_000
 """Approximate maximum characters of a value in a message. 16 MB of a request can be 100 MB in Java's notation."""
 _LEAST: Final = ("Member must have length greater", "Member must have value greater")
 _BOUNDS: Final = ("Member must have length", "Member must have value")
@@ -78,7 +74,7 @@ def check_table_name(name: str) -> None:
     """
     if len(name) < TABLE_NAME_LENGTH_MIN:
         rule = f"Member must have length greater than or equal to {TABLE_NAME_LENGTH_MIN}"
-        raise ValidationError(failures_message([_failure(name, "tableName", rule)]))
+        raise ValidationError(failures_message([failure_text(name, "tableName", rule)]))
 
 
 def checked_members(shapes: Shapes, name: str, body: bytes) -> dict[str, Any]:
@@ -89,10 +85,7 @@ def checked_members(shapes: Shapes, name: str, body: bytes) -> dict[str, Any]:
         ValidationError: Members break their constraints; the message lists up to ten.
     """
     try:
-        raw = msgspec.json.decode(body)
-        if not isinstance(raw, dict):
-            raise SerializationError
-        members: dict[str, Any] = convert_types(shapes, name, raw)
+        members: dict[str, Any] = convert_types(shapes, name, decode_object(body))
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
     if failures := constraint_failures(shapes, name, members):
@@ -136,7 +129,7 @@ class Types:
             return value
         match kind:
             case "structure":
-                self._expect_map(value, _CLASS_PREFIX + name, is_element=is_element)
+                _expect_map(value, is_element=is_element)
                 members = shape.get("members", {})
                 return {
                     member: self.convert(members[member], inner, is_element=False, depth=depth + 1)
@@ -144,10 +137,9 @@ class Types:
                     if inner is not None and member in members
                 }
             case "map":
-                if not isinstance(value, dict):
-                    if is_element and not isinstance(value, list):
-                        raise SerializationError(_PARAMETERIZED)
-                    self._expect_map(value, self._java_class(name), is_element=False)
+                if is_element and not isinstance(value, dict):
+                    raise SerializationError
+                _expect_map(value, is_element=False)
                 return {
                     key: self._element(shape["value"], inner, depth) for key, inner in value.items()
                 }
@@ -155,9 +147,7 @@ class Types:
                 if isinstance(value, dict):
                     raise SerializationError(_MAP_NOT_EXPECTED)
                 if not isinstance(value, list):
-                    raise SerializationError(
-                        _PARAMETERIZED if is_element else "Unexpected field type"
-                    )
+                    raise SerializationError(None if is_element else "Unexpected field type")
                 return [self._element(shape["member"], inner, depth) for inner in value]
 
     def _element(self, name: str, value: Any, depth: int) -> Any:
@@ -165,27 +155,30 @@ class Types:
             return None
         return self.convert(name, value, is_element=True, depth=depth + 1)
 
-    def _expect_map(self, value: Any, java_class: str, *, is_element: bool) -> None:
-        if isinstance(value, dict):
-            return
-        if isinstance(value, list):
-            kind = "" if java_class.startswith("java.util.Map<") else "class "
-            raise SerializationError(f"Unrecognized collection type {kind}{java_class}")
+
+def _expect_map(value: Any, *, is_element: bool) -> None:
+    if isinstance(value, list):
+        raise SerializationError
+    if not isinstance(value, dict):
         raise SerializationError(
             "Unexpected value type in payload" if is_element else "Unexpected field type"
         )
 
-    def _java_class(self, name: str) -> str:
-        shape = self.shapes[name]
-        match shape["type"]:
-            case "structure":
-                return _CLASS_PREFIX + name
-            case "map":
-                return f"java.util.Map<java.lang.String, {self._java_class(shape['value'])}>"
-            case "list":
-                return f"java.util.List<{self._java_class(shape['member'])}>"
-            case kind:
-                return _JAVA_CLASS[kind]
+
+def decode_object(body: bytes) -> dict[str, Any]:
+    """The JSON object that is the body of a request. A number too large for a double is read as infinity.
+
+    Raises:
+        SerializationError: The body is no JSON, or no object.
+    """
+    try:
+        raw = _decode_json(body)
+    except (ValueError, RecursionError) as error:
+        raise SerializationError from error
+    if raw is None:
+        raise SerializationError("Request payload does not contain the input model")
+    _expect_map(raw, is_element=True)
+    return cast("dict[str, Any]", raw)
 
 
 def _is_plain_value(value: Any) -> bool:
@@ -205,7 +198,7 @@ def _convert_scalar(kind: str, value: Any) -> Any:
     if isinstance(value, dict):
         raise SerializationError(_MAP_NOT_EXPECTED)
     if isinstance(value, list):
-        raise SerializationError(f"Unrecognized collection type class {_JAVA_CLASS[kind]}")
+        raise SerializationError
     match kind:
         case "string":
             if isinstance(value, str):
@@ -217,12 +210,11 @@ def _convert_scalar(kind: str, value: Any) -> Any:
         case "integer" | "long":
             if isinstance(value, int | float) and not isinstance(value, bool):
                 lowest, highest = _INTEGER_RANGE[kind]
-                return max(lowest, min(highest, int(value)))
+                return int(max(lowest, min(highest, value)))
         case _:
             if isinstance(value, int | float) and not isinstance(value, bool):
                 return float(max(-_DOUBLE_MAX, min(_DOUBLE_MAX, value)))
-    java_class = _JAVA_CLASS[kind].rpartition(".")[2]
-    raise SerializationError(f"{_token(value)} cannot be converted to {java_class}")
+    raise SerializationError(f"{_token(value)} cannot be converted to {_JAVA_CLASS[kind]}")
 
 
 def _token(value: Any) -> str:
@@ -321,7 +313,7 @@ class _Constraints:
                     if self._hides_values:
                         yield _hidden_failure(where.older, rule)
                     else:
-                        yield _failure(None, where.older, rule)
+                        yield failure_text(None, where.older, rule)
                 continue
             extra: ShapeDefinition = MEMBER_CONSTRAINTS.get((name, member), {})
             if member == "TableName" and members[member] == "TableArn":
@@ -342,7 +334,8 @@ class _Constraints:
         if name == "AttributeValue":
             return
         shape: ShapeDefinition = {**self._shapes[name], **extra}
-        for rule in _broken_rules(shape, ENUM_ORDER.get(name), value):
+        order = (NEWER_ENUM_ORDER if self._is_newer else ENUM_ORDER).get(name)
+        for rule in _broken_rules(shape, order, value):
             yield self._failure(name, value, where, rule)
         match shape["type"]:
             case "structure":
@@ -386,7 +379,7 @@ class _Constraints:
         if shape["type"] == "structure":
             for where, inner in elements:
                 if inner is None:
-                    yield _failure(None, where.older, "Member must not be null")
+                    yield failure_text(None, where.older, "Member must not be null")
                 else:
                     yield from self.structure(name, inner, where.inside())
             return
@@ -400,7 +393,7 @@ class _Constraints:
             if self._hides_values:
                 yield _hidden_failure(where.older, f"{title}: [{rules}]")
             else:
-                yield _failure(self._echo(container, value), where.older, f"{title}: [{rules}]")
+                yield failure_text(self._echo(container, value), where.older, f"{title}: [{rules}]")
         if shape["type"] == "list":
             for where, inner in elements:
                 yield from self._elements(
@@ -424,7 +417,7 @@ class _Constraints:
             is_bound = rule.startswith(_BOUNDS)
             if is_bound and (rule.startswith(_LEAST) or not isinstance(value, str)):
                 return f"Value at '{where.newer}' failed to satisfy constraint: {rule}"
-        return _failure(self._echo(name, value), where.older, rule)
+        return failure_text(self._echo(name, value), where.older, rule)
 
     def _table_names(self, name: str, value: Mapping[str, Any], where: _Place) -> Iterator[str]:
         """One failure of a whole map that has tables' names as its keys."""
@@ -438,7 +431,7 @@ class _Constraints:
                 shown = ARN_KEYS if is_wrong_arn else shown
                 rule = f"Map keys must satisfy constraint: [{shown}]"
                 echo = _json_echo(value) if self._is_newer else self._echo(name, value)
-                yield _failure(echo, where.older, rule)
+                yield failure_text(echo, where.older, rule)
                 return
 
     def _echo(self, name: str, value: Any) -> str:
@@ -448,7 +441,7 @@ class _Constraints:
         for part in self._parts_of_echo(name, value, 0):
             parts.append(part)
             length += len(part)
-            if length > _ECHO_LENGTH_MAX:
+            if length > ECHO_LENGTH_MAX:
                 parts.append("...")
                 break
         return "".join(parts)
@@ -491,13 +484,13 @@ class _Constraints:
             case "boolean":
                 yield "true" if read_boolean(value) else "false"
             case _:
-                yield str(value)[: _ECHO_LENGTH_MAX + 1]
+                yield str(value)[: ECHO_LENGTH_MAX + 1]
 
 
 def _json_echo(value: Any) -> str:
     """A value as JSON, its end left out if it is very long, all of it if it is too deep to be written."""
     try:
-        return encode_as_sent(value).decode()[:_ECHO_LENGTH_MAX]
+        return encode_as_sent(value).decode()[:ECHO_LENGTH_MAX]
     except RecursionError:
         return "..."
 
@@ -508,7 +501,8 @@ def _checked_count(shape: ShapeDefinition, value: Any) -> int:
     return _ELEMENTS_CHECKED_MAX if count > shape.get("max", count) else count
 
 
-def _failure(echo: str | None, where: str, rule: str) -> str:
+def failure_text(echo: str | None, where: str, rule: str) -> str:
+    """The failure of a member that breaks a rule, shown with its value; None is that of a missing one."""
     value = "null" if echo is None else f"'{echo}'"
     return f"Value {value} at '{where}' failed to satisfy constraint: {rule}"
 

@@ -4,7 +4,7 @@
 constraints in an order of its own, which is part of its messages; both are written down here, by member,
 so that the validator and the generated request types take them from one place.
 
-Sources: messages recorded on the service by the authors of dynalite and of dynamodb-conformance (2026).
+Sources: messages recorded on the service by the authors of dynalite, dynamodb-conformance and dynoxide (2026).
 """
 
 from typing import Any, Final
@@ -54,7 +54,6 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "BatchExecuteStatementInput": ("ReturnConsumedCapacity",),
     "BatchGetItemInput": ("ReturnConsumedCapacity",),
     "BatchStatementRequest": ("ReturnValuesOnConditionCheckFailure",),
-    "BatchWriteItemInput": ("ReturnConsumedCapacity", "ReturnItemCollectionMetrics"),
     "CreateTableInput": (
         "AttributeDefinitions",
         "TableName",
@@ -62,7 +61,13 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
         "KeySchema",
         "GlobalSecondaryIndexes",
     ),
-    "DeleteItemInput": ("ReturnValues", "ReturnConsumedCapacity", "TableName", "Key"),
+    "DeleteItemInput": (
+        "ReturnValues",
+        "ReturnConsumedCapacity",
+        "ConditionalOperator",
+        "TableName",
+        "Key",
+    ),
     "ExecuteStatementInput": (
         "ReturnValuesOnConditionCheckFailure",
         "NextToken",
@@ -75,16 +80,39 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "ParameterizedStatement": ("ReturnValuesOnConditionCheckFailure",),
     "PointInTimeRecoverySpecification": ("RecoveryPeriodInDays",),
     "ProvisionedThroughput": ("WriteCapacityUnits", "ReadCapacityUnits"),
-    "PutItemInput": ("ReturnValues", "ReturnConsumedCapacity", "TableName", "Item"),
-    "QueryInput": ("Limit", "ReturnConsumedCapacity", "AttributesToGet", "QueryFilter", "Select"),
+    "PutItemInput": (
+        "ReturnValues",
+        "ReturnConsumedCapacity",
+        "ConditionalOperator",
+        "TableName",
+        "Item",
+    ),
+    "QueryInput": (
+        "Select",
+        "ReturnConsumedCapacity",
+        "AttributesToGet",
+        "TableName",
+        "ConditionalOperator",
+        "QueryFilter",
+        "Limit",
+    ),
     "RestoreTableFromBackupInput": ("ProvisionedThroughputOverride", "BillingModeOverride"),
     "RestoreTableToPointInTimeInput": (
         "SourceTableName",
         "ProvisionedThroughputOverride",
         "BillingModeOverride",
     ),
-    "ScanInput": ("Limit", "ReturnConsumedCapacity", "AttributesToGet", "Segment", "Select"),
-    "TransactGetItemsInput": ("ReturnConsumedCapacity",),
+    "ScanInput": (
+        "Select",
+        "TotalSegments",
+        "ReturnConsumedCapacity",
+        "AttributesToGet",
+        "TableName",
+        "ConditionalOperator",
+        "ScanFilter",
+        "Segment",
+        "Limit",
+    ),
     "TransactWriteItemsInput": (
         "ClientRequestToken",
         "ReturnConsumedCapacity",
@@ -94,6 +122,8 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
         "ReturnConsumedCapacity",
         "TableName",
         "ReturnValues",
+        "ReturnValuesOnConditionCheckFailure",
+        "ReturnItemCollectionMetrics",
         "ConditionalOperator",
         "Key",
     ),
@@ -101,21 +131,20 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
 
 # The order of members in the validation layer of 2026 (`wording`), where it differs.
 _NEWER_WRITE_ORDER: Final = (
+    "TableName",
     "ReturnConsumedCapacity",
     "ReturnValues",
     "ReturnItemCollectionMetrics",
-    "ConditionalOperator",
-    "TableName",
 )
 NEWER_MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "BatchGetItemInput": ("RequestItems",),
-    "DeleteItemInput": (*_NEWER_WRITE_ORDER, "Key"),
-    "PutItemInput": (*_NEWER_WRITE_ORDER, "Item"),
-    "UpdateItemInput": (*_NEWER_WRITE_ORDER, "Key"),
+    "DeleteItemInput": _NEWER_WRITE_ORDER,
+    "PutItemInput": _NEWER_WRITE_ORDER,
+    "UpdateItemInput": _NEWER_WRITE_ORDER,
 }
+NEWER_ENUM_ORDER: Final = ENUM_ORDER | {"ConditionalOperator": ("AND", "OR")}
 # Enums that the newer layer names without the member and its value, in its own order and spelling.
 NEWER_ENUMS: Final[dict[str, tuple[str, ...]]] = {
-    "ConditionalOperator": ("ALL", "OR"),
     "ReturnValue": ("ALL_OLD", "UPDATED_OLD", "ALL_NEW", "UPDATE_NEW", "NONE"),
 }
 

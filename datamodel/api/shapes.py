@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from datamodel.api import global_table_requests, requests
+from datamodel.api.member_faults import check_constraints
 from datamodel.api.operations import (
     BY_NAME,
     ITEM_OPERATIONS,
@@ -30,10 +31,10 @@ from datamodel.api.shape_checks import (
     check_table_name,
     constraint_failures,
     convert_types,
+    decode_object,
     failures_message,
 )
 from datamodel.api.shape_rules import (
-    NEWER_ENUMS,
     TABLE_NAME_LENGTH_MAX,
     TABLE_NAME_LENGTH_MIN,
     enforced_shapes,
@@ -46,13 +47,15 @@ from datamodel.api.table_names import (
     table_arn_fault,
     table_name_fault,
 )
-from datamodel.api.wording import ENVELOPE, is_for_older_layer
+from datamodel.api.wording import is_for_older_layer
 from datamodel.errors import SerializationError, UnknownOperationError, ValidationError
 
 _MODEL: Final[dict[str, Any]] = json.loads(
     importlib.resources.files("datamodel.api").joinpath("service_model.json").read_bytes()
 )
 _SHAPES: Final[dict[str, Any]] = enforced_shapes(_MODEL["shapes"])
+
+_INTEGERS: Final = frozenset(("Limit", "Segment", "TotalSegments"))
 
 REQUEST_TYPES: Final = requests.REQUEST_TYPES | global_table_requests.REQUEST_TYPES
 """The request class of each operation, by its name."""
@@ -71,7 +74,6 @@ _DECODERS: Final[dict[str, tuple[Callable[[bytes], Any], Names | None]]] = {
 }
 """The decoder of each frequent request, and the function that finds its tables (None if that is TableName)."""
 
-_MAP_KEYS: Final = "failed to satisfy constraint: Map keys must"
 _NO_TABLE_NAME: Final = "The parameter 'TableName' is required but was not present in the request"
 _TABLE_NAME_FIRST: Final = frozenset(
     (
@@ -149,17 +151,22 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
     """Return the request's members, both as a dictionary and as its typed request."""
     if operation not in REQUEST_TYPES:
         raise UnknownOperationError
+    raw = decode_object(body)
     try:
-        raw = msgspec.json.decode(body)
-        if not isinstance(raw, dict):
-            raise SerializationError
         if operation == "SearchVectors":
             check_search_members(body, raw)
         members = convert_types(_SHAPES, input_shape(operation), raw)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
+    if any(_was_cut(raw[name], members[name]) for name in _INTEGERS & members.keys()):
+        wording = OLDER
     check_members(operation, members, wording)
     return members, typed_request(operation, members)
+
+
+def _was_cut(sent: object, read: int) -> bool:
+    """Whether a number is no integer of 32 bits. The newer layer leaves such a request to the older one."""
+    return type(sent) is not int or sent != read
 
 
 def check_search_members(body: bytes, members: dict[str, Any]) -> None:
@@ -205,15 +212,7 @@ def check_members(operation: str, members: dict[str, Any], wording: Wording) -> 
     _check_first(operation, members)
     if wording.members and is_for_older_layer(operation, members):
         wording = OLDER
-    if wording.members:
-        _check_alone(operation, members, wording)
-    failures = _broken_constraints(operation, input_shape(operation), members, wording)
-    if failures:
-        if operation == "BatchWriteItem":
-            # Beside an unknown enum value the older layer says nothing of tables' names.
-            others = [failure for failure in failures if _MAP_KEYS not in failure]
-            failures = others or failures
-        raise ValidationError(failures_message(failures))
+    check_constraints(_SHAPES, operation, input_shape(operation), members, wording)
     if operation in ITEM_OPERATIONS:
         check_table_name(members["TableName"])
     return wording
@@ -228,44 +227,6 @@ def typed_request(operation: str, members: dict[str, Any]) -> Shape:
         # The types are generated from the same model as the checks, so this is our mistake; the
         # client still gets an answer that it can act on.
         raise ValidationError(str(error)) from error
-
-
-def _broken_constraints(
-    operation: str, shape: str, members: dict[str, Any], wording: Wording
-) -> list[str]:
-    """Constraints that a request breaks; of members that come last only if all else is right."""
-    looked_at = {name: value for name, value in members.items() if name not in wording.last}
-    is_new = operation == "CreateTable"
-    failures = constraint_failures(
-        _SHAPES, shape, looked_at, names_a_new_table=is_new, wording=wording
-    )
-    for name in wording.last:
-        if name in members and not failures:
-            looked_at[name] = members[name]
-            failures = constraint_failures(_SHAPES, shape, looked_at, wording=wording)
-    return failures
-
-
-def _check_alone(operation: str, members: dict[str, Any], wording: Wording) -> None:
-    """Raise the faults that the newer layer reports alone, whatever else is wrong."""
-    if members.get("TableName") == "":
-        rule = "Member must have length greater than or equal to 1"
-        raise ValidationError(
-            f"{ENVELOPE}Value at 'TableName' failed to satisfy constraint: {rule}"
-        )
-    if operation == "BatchGetItem" and members.get("RequestItems") == {}:
-        rule = "Member must have length greater than or equal to 1"
-        raise ValidationError(
-            f"{ENVELOPE}Value at 'RequestItems' failed to satisfy constraint: {rule}"
-        )
-    for member in wording.alone:
-        kind = _SHAPES[_MODEL["operations"][operation]["input"]]["members"][member]
-        chosen = members.get(member)
-        if chosen is not None and chosen not in _SHAPES[kind]["enum"]:
-            raise ValidationError(
-                f"{ENVELOPE if wording.envelope else ''}Failed to satisfy constraint: "
-                f"Member must satisfy enum value set: [{', '.join(NEWER_ENUMS[kind])}]"
-            )
 
 
 def _check_first(operation: str, members: dict[str, Any]) -> None:

@@ -6,7 +6,8 @@ the older text, and with the newer one where it differs (`ValidationError.newer`
 constraints are worded where they are found (`shape_checks`), from the same table.
 
 Sources: paritysuite/dynamodb-conformance, sweeps of 33 regions up to 2026-10-09; for Query, Scan and
-TransactWriteItems, which moved after that, ExtendDB's measurements of us-east-1 from 2026-10-25 to 2026-11-23.
+TransactWriteItems, which moved after that, ExtendDB's measurements of us-east-1 from 2026-10-25 to 2026-11-23, and
+dynoxide's captures up to 2026-11-14.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,7 +15,7 @@ from typing import Any, Final
 
 from datamodel.api.operations import BY_NAME, OLDER, Wording
 from datamodel.errors import DynamoDBError, ValidationError
-from datamodel.items.attribute_values import TYPES
+from datamodel.items.attribute_values import SET_TYPES, TYPES
 
 ENVELOPE: Final = "1 validation error detected: "
 OLDER_DEPTH: Final = 62
@@ -56,8 +57,6 @@ def is_for_older_layer(operation: str, members: Mapping[str, Any]) -> bool:
         operation: Its name.
         members: The request's members, with the types of their shapes.
     """
-    if operation == "UpdateItem" and members.get("Key") is None:
-        return True
     if operation in ("Query", "Scan") and not _are_readable(
         (members.get("ExpressionAttributeValues") or {}).values()
     ):
@@ -68,7 +67,7 @@ def is_for_older_layer(operation: str, members: Mapping[str, Any]) -> bool:
             _are_readable((members.get("ExclusiveStartKey") or {}).values())
             and all(_are_readable((each or {}).get("AttributeValueList") or ()) for each in filters)
         )
-    return operation in ("PutItem", "UpdateItem", "DeleteItem") and _is_deep(members)
+    return operation in ("PutItem", "UpdateItem", "DeleteItem") and _is_deep_or_null(members)
 
 
 def _are_readable(values: Iterable[object]) -> bool:
@@ -86,13 +85,17 @@ def _are_readable(values: Iterable[object]) -> bool:
     return True
 
 
-def _is_deep(members: Mapping[str, Any]) -> bool:
-    """Whether an attribute value in it nests past `OLDER_DEPTH` levels. Does not recurse."""
+def _is_deep_or_null(members: Mapping[str, Any]) -> bool:
+    """Whether an attribute value in it is null, or nests past `OLDER_DEPTH` levels. Does not recurse."""
     pending: list[tuple[object, int]] = [(members, 0)]
     while pending:
         value, depth = pending.pop()
+        if value is None:
+            return True
         if isinstance(value, dict):
             for kind, inner in value.items():
+                if kind in SET_TYPES and isinstance(inner, list):
+                    continue
                 is_nesting = kind in ("M", "L") and len(value) == 1
                 if is_nesting and depth >= OLDER_DEPTH:
                     return True

@@ -53,10 +53,7 @@ def check_placeholders_allowed(
         if users and all(expressions[member] is None for member in users):
             text = f"{_VALUES} can only be specified when using expressions"
             verb = "are" if len(users) > 1 else "is"
-            raise ValidationError(
-                f"{text}: {' and '.join(users)} {verb} null",
-                newer=None if "KeyConditionExpression" in users else text,
-            )
+            raise ValidationError(f"{text}: {' and '.join(users)} {verb} null", newer=text)
 
 
 def read_placeholders(

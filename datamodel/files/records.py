@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from datamodel.errors import SerializationError, ValidationError
-from datamodel.items.attribute_values import EMPTY_VALUE, SEVERAL_TYPES, normalise_value
+from datamodel.items.attribute_values import EMPTY_VALUE, NULL_VALUE, SEVERAL_TYPES, normalise_value
 from datamodel.items.items import Item, normalise_item
 from datamodel.items.numbers import NOT_A_NUMBER
 
@@ -156,7 +156,7 @@ def entry_of(members: object, index: int, line: int, is_bulk_put: bool) -> Entry
             line,
         ) from None
     except ValidationError as error:
-        if error.message in (EMPTY_VALUE, SEVERAL_TYPES):
+        if error.message in (EMPTY_VALUE, SEVERAL_TYPES) or error.message.startswith(NULL_VALUE):
             raise Unreadable(
                 f"{EXPECTED_TYPE} The value{_culprit(raw, error)} has none of them, or several.",
                 line,

@@ -32,6 +32,7 @@ SET_TYPES: Final = frozenset(("SS", "NS", "BS"))
 EMPTY_VALUE = (
     "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes"
 )
+NULL_VALUE = "The supplied Item contains a null AttributeValue"
 SEVERAL_TYPES = (
     "Supplied AttributeValue has more than one datatypes set, "
     "must contain exactly one of the supported datatypes"
@@ -49,8 +50,6 @@ _INVALID = "One or more parameter values were invalid: "
 _MAP_NOT_EXPECTED = "Start of structure or map found where not expected"
 _FIELD_TYPE = "Unexpected field type"
 _VALUE_TYPE = "Unexpected value type in payload"
-_COLLECTION = "Unrecognized collection type "
-_ATTRIBUTE_VALUE_CLASS = "com.amazonaws.dynamodb.v20120810.AttributeValue"
 
 # The service reads these words, in any case, where it expects a JSON boolean.
 _BOOLEAN_WORDS: Final = {
@@ -168,6 +167,8 @@ def _normalise_map(raw: AttributeValue, content: object, depth: int) -> tuple[At
     replaced: dict[str, AttributeValue] | None = None
     depth += 1
     for name, member in content.items():
+        if member is None:
+            raise null_attribute(name)
         value, value_bytes = normalise_value(member, depth)
         size += value_bytes + (len(name) if name.isascii() else len(name.encode()))
         if value is not member:
@@ -409,17 +410,17 @@ def _token(content: object) -> str:
     return "DECIMAL_VALUE" if type(content) is float else "NUMBER_VALUE"
 
 
-def _not_a(java_class: str, content: object, otherwise: str) -> SerializationError:
-    """Return the error for a map, a list, or another value where one of Java's types is expected."""
+def _not_a(content: object, otherwise: str) -> SerializationError:
+    """Return the error for a map, a list, or another value where a scalar is expected."""
     if type(content) is dict:
         return SerializationError(_MAP_NOT_EXPECTED)
     if type(content) is list:
-        return SerializationError(f"{_COLLECTION}class {java_class}")
+        return SerializationError()
     return SerializationError(otherwise)
 
 
 def _not_a_string(content: object) -> SerializationError:
-    return _not_a("java.lang.String", content, _token(content) + " cannot be converted to String")
+    return _not_a(content, _token(content) + " cannot be converted to String")
 
 
 def read_boolean(content: object) -> bool:
@@ -435,13 +436,11 @@ def read_boolean(content: object) -> bool:
         if word is None:
             raise SerializationError("Unexpected token received from parser")
         return word
-    raise _not_a("java.lang.Boolean", content, _token(content) + " cannot be converted to Boolean")
+    raise _not_a(content, _token(content) + " cannot be converted to Boolean")
 
 
 def _not_base64_text(content: object) -> SerializationError:
-    return _not_a(
-        "java.nio.ByteBuffer", content, "only base-64-encoded strings are convertible to bytes"
-    )
+    return _not_a(content, "only base-64-encoded strings are convertible to bytes")
 
 
 def _not_a_list(content: object) -> SerializationError:
@@ -450,22 +449,18 @@ def _not_a_list(content: object) -> SerializationError:
 
 def json_map_error(content: object) -> SerializationError:
     """The error for JSON that is no map of attribute values where one is expected."""
-    if type(content) is list:
-        return SerializationError(
-            f"{_COLLECTION}java.util.Map<java.lang.String, {_ATTRIBUTE_VALUE_CLASS}>"
-        )
-    return SerializationError(_FIELD_TYPE)
+    return SerializationError(None if type(content) is list else _FIELD_TYPE)
 
 
 def _not_a_value(content: object) -> SerializationError | ValidationError:
     if content is None:
-        return ValidationError(EMPTY_VALUE)
-    if type(content) is list:
-        return SerializationError(f"{_COLLECTION}class {_ATTRIBUTE_VALUE_CLASS}")
-    return SerializationError(_VALUE_TYPE)
+        return ValidationError(NULL_VALUE)
+    return SerializationError(None if type(content) is list else _VALUE_TYPE)
 
 
-# --- normal values -----------------------------------------------------------------------------------------
+def null_attribute(name: str) -> ValidationError:
+    """The error for JSON's null as the value of an attribute, in an item or a map."""
+    return ValidationError(f"{NULL_VALUE}: {name} is null")
 
 
 def type_of(value: AttributeValue) -> str:

@@ -19,6 +19,7 @@ from datamodel.items.attribute_values import (
     check_nesting,
     json_map_error,
     normalise_value,
+    null_attribute,
     value_size,
 )
 from datamodel.items.encoded_items import EncodedItem
@@ -63,6 +64,8 @@ def normalise_item(raw: object) -> tuple[Item, int]:
                 if type(text) is str and text.isascii() and name.isascii():
                     size += len(text) + len(name)  # nothing else to be done for most
                     continue
+            elif member is None:
+                raise null_attribute(name)
             value, value_bytes = normalise_value(member)
             size += value_bytes + (len(name) if name.isascii() else len(name.encode()))
             if value is not member:

@@ -84,7 +84,9 @@ class KeyPlan:
             return
         ranges = sorted(
             self._range_of(
-                table_id, read.partition.values[0], read.sort and _sort_condition(read.sort)
+                table_id,
+                read.partition.values[0],
+                None if read.sort is None else _sort_condition(read.sort),
             )
             for read in self.keyed_reads
         )

@@ -60,7 +60,7 @@ def check(request: QueryInput) -> CheckedQuery:
     start_key = normalise_start_key(request.ExclusiveStartKey)
     if request.AttributesToGet is not None:
         check_attributes_to_get(request.AttributesToGet)
-    count_only = check_select(
+    check_select(
         request.Select,
         request.AttributesToGet is not None,
         request.ProjectionExpression is not None,
@@ -76,9 +76,8 @@ def check(request: QueryInput) -> CheckedQuery:
     key_expression: KeyExpression | None = None
     if request.KeyConditionExpression is not None:
         key_expression = parse_key_expression(request.KeyConditionExpression, names)
-        key_expression.check_values(values)
     reverse = request.ScanIndexForward is False
-    page = page_request(request, count_only, legacy, values, key_expression, reverse=reverse)
+    page = page_request(request, legacy, values, key_expression, reverse=reverse)
     if key_expression is None:
         assert request.KeyConditions is not None, "checked before"
         keys = LegacyKeyConditions(request.KeyConditions, request.IndexName is not None)

@@ -51,7 +51,9 @@ def check(request: ScanInput) -> CheckedScan:
         check_attributes_to_get(request.AttributesToGet)
     legacy = filter_condition(request.ScanFilter, request.ConditionalOperator)
     start_key = normalise_start_key(request.ExclusiveStartKey)
-    count_only = check_select(
+    values = read_placeholders(names, raw_values)
+    page = page_request(request, legacy, values)
+    check_select(
         request.Select,
         request.AttributesToGet is not None,
         request.ProjectionExpression is not None,
@@ -59,8 +61,7 @@ def check(request: ScanInput) -> CheckedScan:
         "",
     )
     _check_segment(request.Segment, request.TotalSegments)
-    values = read_placeholders(names, raw_values)
-    return CheckedScan(request, page_request(request, count_only, legacy, values), start_key)
+    return CheckedScan(request, page, start_key)
 
 
 def _check_segment(segment: int | None, total: int | None) -> None:

@@ -212,6 +212,12 @@ def unknown_index(index_name: str | None) -> ValidationError:
     return ValidationError(f"The table does not have the specified index: {index_name}")
 
 
+def invalid_start_key(fault: ValidationError) -> ValidationError:
+    """The error for a start key with this fault. The newer layer names either the start key or the fault."""
+    newer = ESK_INVALID if fault.message == KEY_MISMATCH else fault.newest
+    return ValidationError(f"{ESK_INVALID}: {fault.message}", newer=newer)
+
+
 def check_index_start_key(
     target: ReadTarget, start_key: Item, is_partition_given: bool = True
 ) -> None:
@@ -244,7 +250,7 @@ def check_index_start_key(
             # (What the service says of an empty or too long value here was not observed.)
             check_item_index_keys(keys_of_global_indexes((target.global_index,)), start_key)
     except ValidationError as error:
-        raise ValidationError(f"{ESK_INVALID}: {error.message}") from error
+        raise invalid_start_key(error) from error
 
 
 def _check_piece(name: str, kind: str, start_key: Item, of_other_type: str) -> None:
@@ -252,7 +258,7 @@ def _check_piece(name: str, kind: str, start_key: Item, of_other_type: str) -> N
     if value is None:
         raise ValidationError(ESK_INVALID)
     if kind not in value:
-        raise ValidationError(of_other_type)
+        raise ValidationError(of_other_type, newer=ESK_INVALID)
 
 
 def check_table_start_key(schema: KeySchema, start_key: Item) -> None:
@@ -264,7 +270,7 @@ def check_table_start_key(schema: KeySchema, start_key: Item) -> None:
     try:
         check_key(schema, {name: start_key[name] for name in schema.names if name in start_key})
     except ValidationError as error:
-        raise ValidationError(f"{ESK_INVALID}: {error.message}") from error
+        raise invalid_start_key(error) from error
 
 
 def encode_position(entry: TableEntry, target: ReadTarget, start_key: Item) -> bytes:

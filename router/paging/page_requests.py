@@ -16,9 +16,10 @@ from datamodel.expressions import (
     parse_condition,
     parse_projection,
 )
+from datamodel.items.attribute_values import EMPTY_VALUE, SEVERAL_TYPES
 from datamodel.items.items import normalise_item
 from router.items.legacy_parameters import LegacyCondition
-from router.paging.index_reads import ESK_INVALID, Item, ReadTarget, names_to_get
+from router.paging.index_reads import ESK_INVALID, Item, ReadTarget, invalid_start_key, names_to_get
 
 # Faults of values in a start key that the service names without those words before them: those of numbers, and
 # of a set's members. Source: observed by the authors of dynalite.
@@ -89,7 +90,6 @@ class PageRequest(msgspec.Struct, frozen=True):
 
 def page_request(
     request: ReadRequest,
-    count_only: bool,
     legacy: LegacyCondition | None,
     values: Mapping[str, Any],
     key_expression: KeyExpression | None = None,
@@ -100,16 +100,15 @@ def page_request(
 
     Args:
         request: The request.
-        count_only: Whether no items are returned (`check_select`).
         legacy: Its filter of the kind from before expressions.
         values: Its normal ExpressionAttributeValues.
-        key_expression: Its key condition, which uses placeholders too.
+        key_expression: Its key condition, which uses placeholders too. Its values are checked after the filter's.
         reverse: Whether it reads from the end downwards.
 
     Raises:
         ValidationError: With the service's text.
     """
-    names = request.ExpressionAttributeNames
+    names, key_values = request.ExpressionAttributeNames, values
     names_used: frozenset[str] = frozenset()
     values_used: frozenset[str] = frozenset()
     if key_expression is not None:
@@ -122,6 +121,8 @@ def page_request(
         values_used = values_used | item_filter.values_used
     elif legacy is not None:
         item_filter, filter_text, values = legacy.condition, legacy.text, legacy.values
+    if key_expression is not None:
+        key_expression.check_values(key_values)
     projection, projection_text = None, request.ProjectionExpression
     if projection_text is not None:
         projection = parse_projection(projection_text, names)
@@ -131,7 +132,7 @@ def page_request(
         request.ConsistentRead is True,
         reverse,
         request.Limit or 0,
-        count_only,
+        request.Select == "COUNT",
         item_filter,
         filter_text,
         projection,
@@ -175,8 +176,8 @@ def check_select(
     has_projection: bool,
     has_index: bool,
     prefix: str,
-) -> bool:
-    """Check `Select` against what else the request asks for; returns whether only a count is wanted.
+) -> None:
+    """Check `Select` against what else the request asks for.
 
     Args:
         select: `Select`, None for the default.
@@ -195,14 +196,14 @@ def check_select(
         return ValidationError(prefix + text, newer=ENVELOPE + text)
 
     if select is None:
-        return False
+        return
     if select == "SPECIFIC_ATTRIBUTES":
         if not (has_attributes_to_get or has_projection):
             raise fault(
                 "Must specify the AttributesToGet or ProjectionExpression "
                 "when choosing to get SPECIFIC_ATTRIBUTES"
             )
-        return False
+        return
     what = "only the Count" if select == "COUNT" else select
     if has_attributes_to_get:
         raise fault(f"Cannot specify the AttributesToGet when choosing to get {what}")
@@ -210,7 +211,6 @@ def check_select(
         raise fault(f"Cannot specify the ProjectionExpression when choosing to get {what}")
     if select == "ALL_PROJECTED_ATTRIBUTES" and not has_index:
         raise fault("ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName")
-    return select == "COUNT"
 
 
 def normalise_start_key(raw: Item | None) -> Item | None:
@@ -228,6 +228,9 @@ def normalise_start_key(raw: Item | None) -> Item | None:
             raise
         if error.message.startswith(_OF_NUMBERS):
             raise
-        raise ValidationError(
-            f"{ESK_INVALID}: {error.message}", newer=f"{ESK_INVALID}: {error.newest}"
-        ) from error
+        if error.message in (
+            EMPTY_VALUE,
+            SEVERAL_TYPES,
+        ):  # these keep the words in the newer layer too
+            raise ValidationError(f"{ESK_INVALID}: {error.message}") from error
+        raise invalid_start_key(error) from error

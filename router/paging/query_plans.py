@@ -193,6 +193,8 @@ def _position(
     check_table_start_key(entry.schema, start_key)
     names = [name for name, _ in target.partition_keys]
     partition = dict(zip(names, partition_values, strict=True))
+    if any(start_key[name] != partition[name] for name in names[:-1]):
+        raise ValidationError(_ONE_ROW)  # observed by the authors of dynoxide
     same_partition = all(start_key[name] == value for name, value in partition.items())
     if not has_sort_condition:
         if not same_partition:

@@ -4,6 +4,7 @@ import msgspec
 
 from datamodel.api.requests import ScanInput
 from datamodel.errors import ValidationError
+from datamodel.items.attribute_values import type_of
 from datamodel.items.key_encoding import KeySchema, check_key, segment_range, table_range
 from router.paging.index_reads import (
     ESK_INVALID,
@@ -15,6 +16,7 @@ from router.paging.index_reads import (
     check_index_start_key,
     check_table_start_key,
     encode_position,
+    invalid_start_key,
     names_to_get,
     read_target,
     refuse_vector_index,
@@ -46,14 +48,11 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
         ValidationError: The request does not fit the table. Faults are found in the service's order.
     """
     members, page, start_key = request.members, request.page, request.start_key
-    schema = entry.schema
     target = read_target(entry, members.IndexName)
     if target is None:
         refuse_vector_index(entry, members.IndexName, "Scan")
         raise unknown_index(members.IndexName)
     check_global_read(target, page.strong)
-    if start_key is not None and target.index_name is not None:
-        check_index_start_key(target, start_key)
     check_global_select(target, members.Select)
     number = target.number
     if members.Segment is None or members.TotalSegments is None:
@@ -61,7 +60,7 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
     else:
         start, end = segment_range(entry.table_id, members.Segment, members.TotalSegments, number)
     if start_key is not None:
-        _check_start_key(schema, target, start_key)
+        _check_start_key(entry, target, start_key)
         position = encode_position(entry, target, start_key)
         if not start <= position < end:
             raise ValidationError(
@@ -80,11 +79,38 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
     return PagePlan(target, ((start, end),), page, fetch, part)
 
 
-def _check_start_key(schema: KeySchema, target: ReadTarget, start_key: Item) -> None:
-    if target.index_name is not None:
-        check_table_start_key(schema, start_key)
-        return
+def _check_start_key(entry: TableEntry, target: ReadTarget, start_key: Item) -> None:
+    try:
+        if target.index_name is None:
+            _check_whole_key(entry.schema, start_key)
+        else:
+            check_index_start_key(target, start_key)
+            check_table_start_key(entry.schema, start_key)
+    except ValidationError as error:
+        newer = _index_key_mismatch(entry, target, start_key) or error.newer
+        raise ValidationError(error.message, newer=newer) from error
+
+
+def _check_whole_key(schema: KeySchema, start_key: Item) -> None:
     try:
         check_key(schema, start_key)
     except ValidationError as error:
-        raise ValidationError(f"{ESK_INVALID}: {error.message}") from error
+        raise invalid_start_key(error) from error
+
+
+def _index_key_mismatch(entry: TableEntry, target: ReadTarget, start_key: Item) -> str | None:
+    """The newer layer's text for a value of another type than a global index has, whose keys include the table's.
+
+    Source: observed by the authors of dynoxide (October 2026).
+    """
+    schema = entry.schema
+    of_table = list(zip(schema.names, (schema.partition_type, schema.sort_type), strict=False))
+    indexes = [each for each in entry.global_indexes.values() if not each.vector]
+    for index in [target.global_index] if target.global_index else indexes:
+        for name, kind in (*index.partition_keys, *index.sort_keys, *of_table):
+            if name in start_key and kind not in start_key[name]:
+                return (
+                    f"One or more parameter values were invalid: Type mismatch for Index Key {name} "
+                    f"Expected: {kind} Actual: {type_of(start_key[name])} IndexName: {index.name}"
+                )
+    return None

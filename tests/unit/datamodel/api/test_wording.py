@@ -40,7 +40,8 @@ def test_a_fault_in_the_words_of_an_operation():
 @pytest.mark.parametrize(
     ("operation", "members", "is_older"),
     [
-        ("UpdateItem", {}, True),
+        ("UpdateItem", {"Key": {"pk": None}}, True),
+        ("PutItem", {"Item": {"a": {"SS": [None]}}}, False),
         ("UpdateItem", {"Key": {}}, False),
         ("PutItem", {}, False),
         ("PutItem", {"Item": {"a": deep(62)}}, False),

@@ -29,8 +29,6 @@ TOO_DEEP = (
     "Attributes in the item have nested levels beyond supported limit"
 )
 STRUCTURE = "Start of structure or map found where not expected"
-LIST = "Unrecognized collection type class java.lang."
-CLASS = "com.amazonaws.dynamodb.v20120810.AttributeValue"
 BASE64_END = "Invalid last non-pad Base64 character dectected"
 
 
@@ -143,13 +141,13 @@ def test_other_ways_to_write_a_value_become_normal(raw, expected):
 @pytest.mark.parametrize(
     ("raw", "message"),
     [
-        (None, EMPTY),
+        (None, "The supplied Item contains a null AttributeValue"),
         ({}, EMPTY),
         ({"a": ""}, EMPTY),
         ({"a": "", "b": 1}, EMPTY),
         *[({kind: None}, EMPTY) for kind in ("S", "N", "B", "BOOL", "NULL", "M", "L", "SS", "NS")],
-        ({"L": [None]}, EMPTY),
-        ({"M": {"a": None}}, EMPTY),
+        ({"L": [None]}, "The supplied Item contains a null AttributeValue"),
+        ({"M": {"a": None}}, "The supplied Item contains a null AttributeValue: a is null"),
         ({"M": {"a": {}}}, EMPTY),
         ({"S": "a", "N": "1"}, SEVERAL),
         ({"S": "", "BOOL": False}, SEVERAL),
@@ -191,8 +189,8 @@ def test_broken_rules(raw, message):
             (raw, "Unexpected value type in payload")
             for raw in ("23", True, 23, 34.56, {"L": [5]}, {"M": {"a": "x"}})
         ],
-        ([], f"Unrecognized collection type class {CLASS}"),
-        ({"L": [[]]}, f"Unrecognized collection type class {CLASS}"),
+        ([], ""),
+        ({"L": [[]]}, ""),
         *[
             ({kind: content}, message)
             for kind in ("S", "N")
@@ -201,7 +199,7 @@ def test_broken_rules(raw, message):
                 (False, "FALSE_VALUE cannot be converted to String"),
                 (23, "NUMBER_VALUE cannot be converted to String"),
                 (34.56, "DECIMAL_VALUE cannot be converted to String"),
-                ([], LIST + "String"),
+                ([], ""),
                 ({}, STRUCTURE),
             )
         ],
@@ -212,7 +210,7 @@ def test_broken_rules(raw, message):
                 ("23", "Unexpected token received from parser"),
                 (23, "NUMBER_VALUE cannot be converted to Boolean"),
                 (34.56, "DECIMAL_VALUE cannot be converted to Boolean"),
-                ([], LIST + "Boolean"),
+                ([], ""),
                 ({}, STRUCTURE),
             )
         ],
@@ -221,7 +219,7 @@ def test_broken_rules(raw, message):
             for content, message in (
                 (True, "only base-64-encoded strings are convertible to bytes"),
                 (23, "only base-64-encoded strings are convertible to bytes"),
-                ([], "Unrecognized collection type class java.nio.ByteBuffer"),
+                ([], ""),
                 ({}, STRUCTURE),
                 ("23456", "Base64 encoded length is expected a multiple of 4 bytes but found: 5"),
                 ("=+/=", BASE64_END),
@@ -249,7 +247,7 @@ def test_broken_rules(raw, message):
             for content in ("23", True, 23, 34.56)
         ],
         *[({kind: {}}, STRUCTURE) for kind in ("L", "SS", "NS", "BS")],
-        ({"M": []}, f"Unrecognized collection type java.util.Map<java.lang.String, {CLASS}>"),
+        ({"M": []}, ""),
         ({"SS": [5]}, "NUMBER_VALUE cannot be converted to String"),
         ({"NS": ["1", 5]}, "NUMBER_VALUE cannot be converted to String"),
         ({"S": "a", "N": 5}, "NUMBER_VALUE cannot be converted to String"),

@@ -53,8 +53,7 @@ def test_an_empty_item_has_no_size():
         (5, "Unexpected field type"),
         (
             [],
-            "Unrecognized collection type java.util.Map<java.lang.String, "
-            "com.amazonaws.dynamodb.v20120810.AttributeValue>",
+            "",
         ),
         ({"a": 5}, "Unexpected value type in payload"),
         ({"a": {"S": 5}}, "NUMBER_VALUE cannot be converted to String"),
@@ -83,7 +82,7 @@ TOO_LONG = "Attribute name is too large, must be less than 65536 bytes"
     ("raw", "message"),
     [
         ({"a": {}}, EMPTY),
-        ({"a": None}, EMPTY),
+        ({"a": None}, "The supplied Item contains a null AttributeValue: a is null"),
         ({"a": {"N": "b"}}, "The parameter cannot be converted to a numeric value: b"),
         ({"a": {"M": TOO_DEEP}, "": {"S": "x"}}, "Empty attribute name"),
         ({"a": {"M": {"": {"S": "x"}}}}, "Empty attribute name"),

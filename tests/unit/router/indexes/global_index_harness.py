@@ -16,7 +16,6 @@ INDEXES = (
     ),
 )
 ESK = "The provided starting key is invalid"
-MISMATCH = "The provided key element does not match the schema"
 INVALID = "One or more parameter values were invalid: "
 
 

@@ -7,7 +7,6 @@ from proto.wire.messages import Query
 from tests.unit.router.indexes.global_index_harness import (
     ESK,
     INVALID,
-    MISMATCH,
     build,
     fill,
     item,
@@ -238,9 +237,9 @@ START = item("a", "1", g=s("x"), n=n(3))
         ("g = :g", {"n": None}, ESK),
         ("g = :g", {"z": s("z")}, ESK),
         ("g = :g", {"n": None, "z": s("z")}, ESK),
-        ("g = :g", {"n": s("3")}, MISMATCH),
-        ("g = :g", {"g": n(3)}, MISMATCH),
-        ("g = :g", {"pk": n(3)}, f"{ESK}: {MISMATCH}"),
+        ("g = :g", {"n": s("3")}, ESK),
+        ("g = :g", {"g": n(3)}, ESK),
+        ("g = :g", {"pk": n(3)}, ESK),
         (
             "g = :g",
             {"g": s("y")},
@@ -270,9 +269,9 @@ def test_scan_start_keys_that_do_not_fit(things):
         return things.error("Scan", IndexName="all", ExclusiveStartKey=start)[2]
 
     assert error(n=None) == ESK
-    assert error(n=s("1")) == MISMATCH
-    assert error(pk=n(1)) == f"{ESK}: {MISMATCH}"
-    assert error(g=s("")).startswith(f"{ESK}: One or more parameter values are not valid.")
+    assert error(n=s("1")).endswith("Index Key n Expected: N Actual: S IndexName: all")
+    assert error(pk=n(1)).endswith("Index Key pk Expected: S Actual: N IndexName: all")
+    assert error(g=s("")).startswith("One or more parameter values are not valid.")
 
 
 def test_an_item_need_not_exist_to_start_behind_it(things):
@@ -408,7 +407,7 @@ def test_start_keys_of_several_attributes(things):
 
     assert error("g = :g AND h = :h", {}, h=n(2)).startswith("The provided starting key is outside")
     assert error("g = :g AND h = :h AND a = :a", {":a": s("b")}).endswith("range key predicate")
-    assert error("g = :g AND h = :h", {}, b=s("x")) == MISMATCH
+    assert error("g = :g AND h = :h", {}, b=s("x")) == ESK
 
 
 # --- capacity ----------------------------------------------------------------------------------------------

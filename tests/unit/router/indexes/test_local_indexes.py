@@ -15,7 +15,6 @@ INDEXES = (
     LocalIndex("some", "n", "N", "INCLUDE", ("v",)),
 )
 ESK = "The provided starting key is invalid"
-MISMATCH = "The provided key element does not match the schema"
 
 
 @pytest.fixture(params=[1, 5])
@@ -198,9 +197,9 @@ START = {"pk": {"S": "a"}, "sk": {"S": "1"}, "n": {"N": "3"}}
         ({"pk": {"S": "a"}, "sk": {"S": "1"}}, "pk = :p", {}, ESK),
         ({**START, "x": {"S": "1"}}, "pk = :p", {}, ESK),
         ({"pk": {"S": "a"}, "sk": {"S": "1"}, "s": {"S": "x"}}, "pk = :p", {}, ESK),
-        ({**START, "n": {"S": "3"}}, "pk = :p", {}, MISMATCH),
-        ({**START, "sk": {"N": "3"}}, "pk = :p", {}, f"{ESK}: {MISMATCH}"),
-        ({"pk": {"S": "a"}, "n": {"N": "1"}, "z": {"S": ""}}, "pk = :p", {}, f"{ESK}: {MISMATCH}"),
+        ({**START, "n": {"S": "3"}}, "pk = :p", {}, ESK),
+        ({**START, "sk": {"N": "3"}}, "pk = :p", {}, ESK),
+        ({"pk": {"S": "a"}, "n": {"N": "1"}, "z": {"S": ""}}, "pk = :p", {}, ESK),
         (
             {**START, "pk": {"S": "b"}},
             "pk = :p",
@@ -230,8 +229,8 @@ def test_start_keys_of_queries(things, start, condition, values, message):
     [
         ({"pk": {"S": "a"}, "sk": {"S": "1"}}, ESK),
         ({"pk": {"S": "a"}, "sk": {"S": "1"}, "s": {"S": "x"}}, ESK),
-        ({**START, "n": {"S": "3"}}, MISMATCH),
-        ({**START, "sk": {"N": "3"}}, f"{ESK}: {MISMATCH}"),
+        ({**START, "n": {"S": "3"}}, ESK),
+        ({**START, "sk": {"N": "3"}}, ESK),
     ],
 )
 def test_start_keys_of_scans(things, start, message):
