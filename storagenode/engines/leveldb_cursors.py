@@ -85,6 +85,9 @@ class _Cursor(FencedCursor):
     def _check_nothing_follows(self, *, is_reverse: bool) -> None:
         """Check that no key follows the last one, with a kind of iterator that reports errors at every step."""
         try:
+            # An error that has passed is known only to the cursor's own iterator, which reports it at any entry.
+            self._iterator.seek(b"" if is_reverse else self._at)
+            (self._iterator.seek_to_start if is_reverse else self._iterator.seek_to_stop)()
             iterator = self._source.raw_iterator(verify_checksums=True, fill_cache=False)
             try:
                 iterator.seek(self._at)

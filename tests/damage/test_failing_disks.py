@@ -1,5 +1,6 @@
 """Disks that fill up or fail in use. Acknowledged writes survive, and none is acknowledged after the failure."""
 
+import errno
 import os
 import signal
 import subprocess
@@ -11,67 +12,15 @@ import pytest
 
 from storagenode.engines.leveldb_engine import LevelEngine
 from tests.chaos.disks import full_disk, small_disk, why_not_mount
+from tests.damage.faulty_disk import Fault, FaultyDisk, build
 
 ROOT = Path(__file__).resolve().parents[2]
 NODE = "import sys; from storagenode.main import main; sys.exit(main(sys.argv[1:]))"
 
-FAULTY_DISK = r"""
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
-/* Calls to $FAULTY_CALL fail on files whose path has $FAULTY_PATH in it, while $FAULTY_FLAG exists. */
-static int fails(int fd, const char *call) {
-    const char *faulty = getenv("FAULTY_CALL"), *path = getenv("FAULTY_PATH");
-    const char *flag = getenv("FAULTY_FLAG");
-    char link[64], target[4096];
-    if (!faulty || !path || !flag || strcmp(faulty, call) || access(flag, F_OK)) return 0;
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    ssize_t length = readlink(link, target, sizeof target - 1);
-    if (length < 0) return 0;
-    target[length] = 0;
-    if (!strstr(target, path)) return 0;
-    errno = EIO;
-    return 1;
-}
-
-int fdatasync(int fd) {
-    static int (*real)(int);
-    if (!real) real = dlsym(RTLD_NEXT, "fdatasync");
-    return fails(fd, "fdatasync") ? -1 : real(fd);
-}
-
-ssize_t read(int fd, void *buffer, size_t size) {
-    static ssize_t (*real)(int, void *, size_t);
-    if (!real) real = dlsym(RTLD_NEXT, "read");
-    return fails(fd, "read") ? -1 : real(fd, buffer, size);
-}
-
-ssize_t pread(int fd, void *buffer, size_t size, off_t offset) {
-    static ssize_t (*real)(int, void *, size_t, off_t);
-    if (!real) real = dlsym(RTLD_NEXT, "pread");
-    return fails(fd, "pread") ? -1 : real(fd, buffer, size, offset);
-}
-
-ssize_t pread64(int fd, void *buffer, size_t size, off64_t offset) {
-    return pread(fd, buffer, size, offset);
-}
-"""
-
-
-@pytest.fixture(scope="module")
-def faulty_disk(tmp_path_factory):
-    """A library that makes calls fail when it is loaded before the others."""
-    directory = tmp_path_factory.mktemp("faulty")
-    (directory / "disk.c").write_text(FAULTY_DISK)
-    library = directory / "disk.so"
-    command = ["cc", "-shared", "-fPIC", "-o", str(library), str(directory / "disk.c"), "-ldl"]
-    subprocess.run(command, check=True)
-    return library
+@pytest.fixture
+def disk(tmp_path: Path) -> FaultyDisk:
+    return FaultyDisk(build(tmp_path), tmp_path / "faults")
 
 
 def run(script: str, *arguments: object, **environment: str) -> "subprocess.CompletedProcess[str]":
@@ -85,10 +34,11 @@ def run(script: str, *arguments: object, **environment: str) -> "subprocess.Comp
 # --- the engine
 
 CHECKPOINT = """
-import os, resource, sys
+import errno, os, resource, sys
 from pathlib import Path
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
+from tests.damage.faulty_disk import Fault, arm
 
 engine = LevelEngine(Path(sys.argv[1]))
 engine.write([(b"d%04d" % n, os.urandom(4000)) for n in range(100)])
@@ -97,7 +47,7 @@ engine.write([(b"e%04d" % n, os.urandom(4000)) for n in range(500)])
 if sys.argv[2] == "limit":  # 2 MB must be written; as on a full disk, that cannot be done
     resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20,) * 2)
 else:
-    Path(os.environ["FAULTY_FLAG"]).touch()
+    arm(Fault(errno.EIO, "sync", "*.ldb", lasts=True))
 try:
     engine.make_durable()
 except EngineFailure as error:
@@ -123,11 +73,8 @@ def test_a_checkpoint_that_does_not_fit_the_disk_is_not_believed(tmp_path: Path)
 
 
 @pytest.mark.needs("cc")
-def test_a_checkpoint_whose_sync_fails_is_not_believed(tmp_path: Path, faulty_disk: Path):
-    done = run(
-        CHECKPOINT, tmp_path / "engine", "sync", LD_PRELOAD=str(faulty_disk),
-        FAULTY_CALL="fdatasync", FAULTY_PATH=".ldb", FAULTY_FLAG=str(tmp_path / "now"),
-    )  # fmt: skip
+def test_a_checkpoint_whose_sync_fails_is_not_believed(tmp_path: Path, disk: FaultyDisk):
+    done = run(CHECKPOINT, tmp_path / "engine", "sync", **disk.environment)
     assert done.stdout.startswith("failed: "), done.stdout + done.stderr
     assert "Input/output error" in done.stdout
     assert "and goes on failing" in done.stdout
@@ -139,16 +86,17 @@ def test_a_checkpoint_whose_sync_fails_is_not_believed(tmp_path: Path, faulty_di
 # --- the log
 
 SYNCED = """
-import queue, sys
+import errno, queue, sys
 from pathlib import Path
 from raft.files import FileLogStorage
+from tests.damage.faulty_disk import Fault, arm
 
 calls = queue.SimpleQueue()
 files = FileLogStorage(Path(sys.argv[1]), calls.put, 1 << 16)
 files.roll(1)
 for number in range(5):
     if number == 3:
-        Path(sys.argv[2]).touch()  # from now on, and never again afterwards
+        arm(Fault(errno.EIO, "sync", "*.raftlog"))
     done = lambda number=number: print("durable", number, flush=True)
     files.append(b"x" * 1000, done, b"receipt")
     calls.get(timeout=20)()
@@ -157,12 +105,9 @@ for number in range(5):
 
 @pytest.mark.needs("cc")
 def test_after_a_failed_sync_of_the_log_nothing_is_acknowledged_or_tried_again(
-    tmp_path: Path, faulty_disk: Path
+    tmp_path: Path, disk: FaultyDisk
 ):
-    done = run(
-        SYNCED, tmp_path / "log", tmp_path / "now", LD_PRELOAD=str(faulty_disk),
-        FAULTY_CALL="fdatasync", FAULTY_PATH=".raftlog", FAULTY_FLAG=str(tmp_path / "now"),
-    )  # fmt: skip
+    done = run(SYNCED, tmp_path / "log", **disk.environment)
     assert done.returncode == 74
     assert done.stdout.split("\n")[:-1] == ["durable 0", "durable 1", "durable 2"]
     assert "the raft log cannot be written" in done.stderr
@@ -225,16 +170,13 @@ def test_a_node_started_on_a_full_disk_ends_and_keeps_what_it_has(tmp_path: Path
 @pytest.mark.parametrize("file", [".raftlog", "node.json"])
 @pytest.mark.needs("cc")
 def test_a_file_that_cannot_be_read_at_two_starts_is_damage(
-    tmp_path: Path, faulty_disk: Path, file: str
+    tmp_path: Path, disk: FaultyDisk, file: str
 ):
     data = tmp_path / "data"
     found_cluster(data)
-    (tmp_path / "now").touch()
+    disk.set(Fault(errno.EIO, "read", f"*{file}", lasts=True))
     for is_again in (False, True):
-        done = started(
-            data, "--keep-damaged", LD_PRELOAD=str(faulty_disk),
-            FAULTY_CALL="read", FAULTY_PATH=file, FAULTY_FLAG=str(tmp_path / "now"),
-        )  # fmt: skip
+        done = started(data, "--keep-damaged", **disk.environment)
         assert done.returncode == 74, done.stderr
         assert ("the data directory is damaged" in done.stderr) == is_again
         assert "Input/output error" in done.stderr
@@ -243,10 +185,11 @@ def test_a_file_that_cannot_be_read_at_two_starts_is_damage(
 
 
 BAD_SECTOR = """
-import os, sys
+import errno, os, sys
 from pathlib import Path
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
+from tests.damage.faulty_disk import Fault, arm
 
 engine = LevelEngine(Path(sys.argv[1]))
 engine.write([(b"d%04d" % n, os.urandom(1000)) for n in range(99)])
@@ -254,7 +197,7 @@ engine.make_durable()
 engine.close()
 engine = LevelEngine(Path(sys.argv[1]))
 engine.get(b"d0001")  # the table is open
-Path(os.environ["FAULTY_FLAG"]).touch()
+arm(Fault(errno.EIO, "read", "*.ldb", lasts=True))
 views = engine, engine.snapshot()
 for read in (lambda view: view.get(b"d0090"), lambda view: list(view.iterate(b"d", b"e"))):
     for view in views:
@@ -267,16 +210,44 @@ for read in (lambda view: view.get(b"d0090"), lambda view: list(view.iterate(b"d
 
 @pytest.mark.needs("cc")
 def test_a_sector_under_an_open_table_that_cannot_be_read_fails_each_read(
-    tmp_path: Path, faulty_disk: Path
+    tmp_path: Path, disk: FaultyDisk
 ):
     """With mapped tables it would be the end of the process (SIGBUS), again and again."""
-    done = run(
-        BAD_SECTOR, tmp_path / "engine", LD_PRELOAD=str(faulty_disk),
-        FAULTY_CALL="pread", FAULTY_PATH=".ldb", FAULTY_FLAG=str(tmp_path / "now"),
-    )  # fmt: skip
+    done = run(BAD_SECTOR, tmp_path / "engine", **disk.environment)
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
     assert len(lines) == 4
     assert all(
         line.startswith("EngineFailure: ") and ".ldb: Input/output error" in line for line in lines
     )
+
+
+ONE_BAD_READ = """
+import errno, os, sys
+from pathlib import Path
+from storagenode.engines.engine import EngineFailure
+from storagenode.engines.leveldb_engine import LevelEngine
+from tests.damage.faulty_disk import Fault, arm
+
+engine = LevelEngine(Path(sys.argv[1]))
+engine.write([(b"d%04d" % n, os.urandom(5000)) for n in range(3)])  # a block each
+engine.make_durable()
+whole, cursor = (engine.snapshot().iterate(b"d", b"e", reverse=sys.argv[2] == "True") for _ in "12")
+assert (len(list(whole)), list(whole)) == (3, []), "the check leaves a cursor at its end"
+next(cursor), next(cursor)
+arm(Fault(errno.EIO, "read", "*.ldb"))
+try:
+    print("further items:", len(list(cursor)))
+except EngineFailure as error:
+    print("failed:", error)
+"""
+
+
+@pytest.mark.parametrize("is_reverse", [False, True])
+@pytest.mark.needs("cc")
+def test_a_read_that_fails_once_at_the_end_of_the_store_is_not_taken_for_its_end(
+    tmp_path: Path, disk: FaultyDisk, is_reverse: bool
+):
+    done = run(ONE_BAD_READ, tmp_path / "engine", is_reverse, **disk.environment)
+    assert done.stdout.startswith("failed: "), done.stdout + done.stderr
+    assert "Input/output error" in done.stdout
