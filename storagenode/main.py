@@ -240,7 +240,9 @@ async def _give_up(flags: argparse.Namespace, directory: DataDirectory, damage: 
         )
         return EXIT_DISK
     try:
-        set_aside(flags.data_dir, damage)
+        # The others may be back because an error has ended that all nodes had.
+        if noted_damage(flags.data_dir) or _unreadable(directory):
+            set_aside(flags.data_dir, damage)
     except OSError as error:
         log.critical("cannot set the data directory aside: %s", error)
         return EXIT_DISK

@@ -279,6 +279,10 @@ class LocalCluster:
         own = self._own.get(name)
         return own.pid if own is not None else int(self.process(name)["pid"])
 
+    def exit_status(self, name: str) -> int:
+        """Of a process that `restart` has started, once it has ended."""
+        return self._own[name].wait()
+
     def terms(self) -> dict[int, int]:
         """The highest term that any storage node reports, by group."""
         found: dict[int, int] = {}

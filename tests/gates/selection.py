@@ -45,6 +45,7 @@ RULES = (
     ("long", tuple(name.removeprefix("tests/") for name in LONG_TESTS)),
     ("timed", ("@timed",)),
     ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
+    ("damage", ("damage/test_passing_errors.py", "damage/test_manual.py")),
     ("deploy", ("deploy/", "packaging/")),
     (
         "programs",
