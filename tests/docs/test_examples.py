@@ -33,6 +33,7 @@ RUN_BY_OTHERS = {
     "README.md": "tests/cluster/api/test_readme.py",
     "docs/run/clients.md": "tests/cluster/api/test_readme.py",
     "docs/run/copying.md": "tests/cluster/backups/test_moving.py",
+    "docs/run/damage.md": "tests/damage/test_manual.py",
     "docs/run/global-tables.md": "tests/cluster/api/test_global_tables.py",
     "docs/run/grpc.md": "tests/cluster/api/test_readme.py",
     "docs/run/in-your-tests.md": "tests/local/testing/test_manual.py",
@@ -41,6 +42,7 @@ RUN_BY_OTHERS = {
     "docs/run/partitions.md": "tests/cluster/operating/test_partition_commands.py",
     "docs/run/production.md": "tests/docs/test_tutorial.py",
     "docs/run/python-client.md": "tests/cluster/api/test_readme.py",
+    "docs/run/recovery.md": "tests/damage/test_manual.py",
     "docs/run/rewinding.md": "tests/cluster/backups/test_rewind_command.py",
     "docs/run/stretch-cluster.md": "tests/cluster/strong_tables/test_up.py",
     "docs/run/strong-tables.md": "tests/local/strong_tables/test_manual.py",
@@ -57,7 +59,6 @@ DEPLOYMENTS = {
     "docs/run/install.md",
     "docs/run/kubernetes-features.md",
     "docs/run/kubernetes.md",
-    "docs/run/recovery.md",
     "docs/run/upgrading.md",
 }
 """Pages whose examples need containers or change an installation. They are only parsed."""

@@ -1,6 +1,5 @@
 """Disks that are lost under load: real processes, kill -9, an emptied data directory."""
 
-import json
 import shutil
 import signal
 import time
@@ -11,6 +10,7 @@ import pytest
 
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines import leveldb_log
+from tests.chaos.disks import set_asides
 from tests.cluster.fault_table import (
     TABLE,
     assert_linearizable,
@@ -146,7 +146,7 @@ def test_damage_is_found_and_repaired_and_never_served(
 
 
 def test_damage_to_all_disks_at_once_does_not_end_in_an_empty_cluster(own_cluster: LocalCluster):
-    """Whatever it was that made all nodes believe it: what was set aside can be put back."""
+    """Whatever it was that made all nodes believe it: each keeps its data, since the others have no majority."""
     create_table(own_cluster)
     client = WireClient(own_cluster.http)
     for n in range(50):
@@ -160,17 +160,11 @@ def test_damage_to_all_disks_at_once_does_not_end_in_an_empty_cluster(own_cluste
         damage_identity(directory)
     for name in names:
         own_cluster.restart(name)
-    wait_until(lambda: own_cluster.log().count("it founds no new cluster") >= 3, 30, "all wait")
-    time.sleep(2.5)  # they ask one another every second
+    assert [own_cluster.exit_status(name) for name in names] == [74] * 3
+    assert own_cluster.log().count("is kept because the catalog has no majority") == 3
     for directory in directories:
-        assert json.loads((directory / "node.json").read_text())["cluster_id"] == ""
-    for name in names:
-        own_cluster.kill(name)
-    for directory in directories:
-        aside = directory.parent / f"{directory.name}.damaged-1"
-        shutil.rmtree(directory)
-        (aside / "reason").unlink()
-        aside.rename(directory)
+        assert not set_asides(directory)
+        (directory / "damaged").unlink()
         damage_identity(directory)  # the same bits again
     for name in names:
         own_cluster.restart(name)
