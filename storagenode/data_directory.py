@@ -200,8 +200,8 @@ class DataDirectory:
             DamagedDirectory: The stored identity is damaged.
         """
         path = self.path / "node.json"
-        if not path.exists():
-            if self.log.exists() or self.engine.exists():
+        if not system.exists(path):
+            if system.exists(self.log) or system.exists(self.engine):
                 raise DamagedDirectory(f"{path} is missing")
             identity = Identity(
                 node_id=f"{name}.{random_suffix}",
