@@ -195,7 +195,8 @@ def first_log(directory: Path) -> int:
                 number = _log_number(edit, number)
             except IndexError as error:
                 raise OldManifest(f"{name} is damaged before {whole}") from error
-    if whole // BLOCK_BYTES < (len(data) - 1) // BLOCK_BYTES:
+    # LevelDB would go on at the next block. But zeros to the end are a last record whose sync has failed.
+    if any(data[(whole // BLOCK_BYTES + 1) * BLOCK_BYTES :]):
         raise OldManifest(f"{name} is damaged at {whole}")
     if number and not (directory / f"{number:06d}.log").exists():
         raise OldManifest(f"{name} is not the newest: log {number} is gone")

@@ -295,6 +295,17 @@ def test_a_torn_record_of_the_manifest_costs_nothing(store: Store, tmp_path: Pat
         assert store.judge(harm.append(extra, "a torn record"), name, tmp_path / "copy") == "right"
 
 
+def test_a_lost_record_of_the_manifest_may_reach_into_the_next_block(store: Store, tmp_path: Path):
+    """A failed sync leaves zeros. They are damage only if a record follows them."""
+    (name,) = (name for name in other_files(store) if name.startswith("MANIFEST"))
+    data = (store.directory / name).read_bytes()
+    lost = bytes(leveldb_log.BLOCK_BYTES - len(data))
+    end = harm.append(lost + bytes(60), "a lost last record")
+    assert store.judge(end, name, tmp_path / "copy") == "right"
+    hole = harm.append(lost + data, "a hole")
+    assert store.judge(hole, name, tmp_path / "copy") == "found: EngineDamage at the start"
+
+
 def test_logs_behind_a_damaged_one_count_no_more_and_older_ones_are_left_alone(tmp_path: Path):
     record = leveldb_log.HEADER.pack(leveldb_log.masked_crc32c(b"\1abc"), 3, 1) + b"abc"
     for number, data in ((3, b"rotten"), (5, record * 3 + b"rotten"), (7, record)):
