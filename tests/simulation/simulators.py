@@ -59,6 +59,11 @@ SIMULATORS = {
     "raft": Simulator("the replication layer alone", "raft.run:simulate_spread"),
     "groups": _in("groups", "three storage nodes and their shared Raft groups"),
     "clusters": _CLUSTERS,
+    "passing-errors": Simulator(
+        "whole clusters whose disks all fail once, and go on",
+        "clusters.passing_errors:simulate",
+        "clusters.passing_errors:MUTATIONS",
+    ),
     "sites": Simulator("one cluster over three distant sites", "scenes.sites:simulate"),
     "scaling": _in("scaling", "twelve storage nodes, of which some join and leave"),
     "engine": _in("engine", "one engine on LevelDB and real files, whose process is killed"),

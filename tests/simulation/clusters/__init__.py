@@ -1,6 +1,6 @@
 """Whole clusters: every process of one is real but for its clock, disk and network.
 
-Read first: `world.py`, then `workload.py`. What goes wrong is in `faults.py`, `disk.py`, `network.py`, `splits.py`
-and `drains.py`; what clients do in `clients.py`, `changes.py`, `transactions.py` and `streams.py`; what must hold
-in `checks.py` and the others.
+Read first: `world.py`, then `workload.py`. What goes wrong is in `faults.py`, `disk.py`, `network.py`, `splits.py`,
+`drains.py` and `passing_errors.py`; what clients do in `clients.py`, `changes.py`, `transactions.py` and
+`streams.py`; what must hold in `checks.py` and the others.
 """

@@ -412,7 +412,7 @@ class Machine:
         engine: Of the process that runs.
         blobs: The blob files, if machines have them (`has_blobs`).
         is_full: Nothing can be written.
-        was_full: Whether that ever was so.
+        may_end_process: Whether it ever was full, or had another error that passes.
         free_bytes: The free space that the node is told. Writes do not change it.
         wipes: How often it was replaced by an empty one.
         was_damaged: Whether anything on it ever was.
@@ -440,7 +440,7 @@ class Machine:
         self.is_full = False
         self.wipes = 0
         self.engine: SimEngine | None = None
-        self.was_full = False
+        self.may_end_process = False
         self.was_damaged = False
         self._synced: dict[int, int] = {}  # checksum of content by inode
         self._durable_names: list[str] = []

@@ -407,7 +407,7 @@ class Fate:
         node, rng = self._node(), self._world.rng
         machine = node.machine
         if not machine.is_full:
-            machine.is_full = machine.was_full = self._world.has_broken_disks = True
+            machine.is_full = machine.may_end_process = self._world.has_broken_disks = True
             self._world.log("DISK FULL", node.name)
             self._world.stats["full disks"] += 1
             self._world.after(rng.choice((0.3, 4.0)) * rng.random(), self._free_disk, node)

@@ -331,7 +331,7 @@ class StorageProcess(Process):
     def _exit(self, status: int) -> NoReturn:
         """The product ends its process by itself: only a disk gives it a reason to."""
         is_unreadable = any(file.is_unreadable for file in self.machine.log.values())
-        if not (self.machine.was_full or is_unreadable):
+        if not (self.machine.may_end_process or is_unreadable):
             self.world.violate("fatal", f"{self.name}: exit {status}")
         raise Exited(status)
 

@@ -153,6 +153,8 @@ def small_bounds() -> Iterator[None]:
 class Run(Preset):
     """One seed."""
 
+    fate_class = Fate
+
     def __init__(
         self, world: World, directory: Path, error_log: ErrorLog, site: Site | None = None
     ) -> None:
@@ -162,7 +164,7 @@ class Run(Preset):
             node.is_old = world.seed % 5 == 4
         self._has_indexes = world.rng.random() < 0.7
         self.clients = Clients(world, self.cluster.routers, has_indexes=self._has_indexes)
-        self.fate = Fate(self.cluster)
+        self.fate = self.fate_class(self.cluster)
         self.feeds = Feeds(world, self.cluster.nodes)
         self.checker = Checker(world, self.cluster.nodes, error_log, self.feeds)
         self.history = TableHistory(world, TABLE)

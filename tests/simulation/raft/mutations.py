@@ -156,7 +156,7 @@ def _lease_without_margin(guard: Guard, now: float) -> bool:
         guard.settings = before
 
 
-def _trust_the_page_cache(log: NodeLog, *arguments: Any, is_last: bool) -> int | None:
+def trust_the_page_cache(log: NodeLog, *arguments: Any, is_last: bool) -> int | None:
     expected, tails = READ_SEGMENT(log, *arguments, is_last=is_last), arguments[-1]
     tails.update({number: (at + len(tail), b"") for number, (at, tail) in tails.items()})
     return expected
@@ -189,7 +189,7 @@ BUGS: dict[str, Bug] = {
     ),
     "an ack before its fsync": Bug(((Replica, "route", _acks_leave_early),), "crashes", "fifo"),
     "a last batch that is synced, but not written again": Bug(
-        ((NodeLog, "_read_segment", _trust_the_page_cache),), "failed-syncs", "fifo"
+        ((NodeLog, "_read_segment", trust_the_page_cache),), "failed-syncs", "fifo"
     ),
     "an ack of another term counted": Bug(((Leading, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
