@@ -20,6 +20,9 @@ def _refuse(constant: str) -> NoReturn:
 
 
 _scan = json.JSONDecoder(parse_constant=_refuse).scan_once  # type: ignore[attr-defined]
+_decode = msgspec.json.Decoder(
+    float_hook=float
+).decode  # too large a number is infinity, as for `_scan`
 _skim = msgspec.json.Decoder(msgspec.Raw).decode
 _space = re.compile(r"[ \t\r\n]*").match
 _SPACE: Final = " \t\r\n"
@@ -123,7 +126,7 @@ class JsonText:
         if comma <= 0 or piece[:comma].isspace():
             return None
         try:
-            found = msgspec.json.decode(f"{brackets[0]}{piece[:comma]}{brackets[1]}")
+            found = _decode(f"{brackets[0]}{piece[:comma]}{brackets[1]}")
         except ValueError:
             return None
         self.position += comma + 1

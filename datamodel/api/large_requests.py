@@ -19,7 +19,7 @@ from datamodel.api.json_members import JsonText, Long, Steps
 from datamodel.api.large_items import Needs, encode_if_valid, read_item, read_value
 from datamodel.api.operations import BY_NAME, Access, Wording
 from datamodel.api.requests import Shape
-from datamodel.api.shape_checks import Types
+from datamodel.api.shape_checks import Types, decode_object
 from datamodel.api.shapes import (
     check_members,
     check_search_members,
@@ -76,9 +76,11 @@ def read_large_request(
     """
     try:
         text = JsonText(body.decode())
-        del body
         if text.peek() != "{":
+            if text.peek() != "[":  # a scalar is quick to decode, and has an error of its own
+                decode_object(body)
             raise SerializationError
+        del body
         is_statement = BY_NAME[operation].access is Access.STATEMENT
         reader = _Reader(
             text, Needs(key_names, digest=operation in _DIGESTED, padding=is_statement)
@@ -91,7 +93,7 @@ def read_large_request(
     yield
     if operation == "SearchVectors":
         check_search_members(text.since(0).encode(), members)
-    wording = check_members(operation, members, wording)
+    wording = check_members(operation, members, reader.types.wording(wording))
     # The conversion would decode an `EncodedItem` into a dict, so the items are put in afterwards.
     items = [put["Item"] for put in reader.puts]
     for put in reader.puts:
@@ -148,7 +150,7 @@ class _Reader:
         self.puts: list[dict[str, Any]] = []
         self._needs = needs
         self._text = text
-        self._types = types_of_requests() if needs is None else _EncodingTypes(needs)
+        self.types = types_of_requests() if needs is None else _EncodingTypes(needs)
 
     def value(self, name: str, depth: int, *, is_element: bool) -> Steps[Any]:
         """Read a value of this shape, so deep in the request."""
@@ -157,8 +159,8 @@ class _Reader:
             value = self._text.scalar()
             if value is None:
                 return None
-            return self._types.convert(name, value, is_element=is_element, depth=depth)
-        shape = self._types.shapes[name]
+            return self.types.convert(name, value, is_element=is_element, depth=depth)
+        shape = self.types.shapes[name]
         if start == "{" and name == _VALUE and self._needs is not None:
             return (yield from self._attribute_value(self._needs, depth))
         if start == "{" and name == _ITEM and self._needs is not None:
@@ -170,7 +172,7 @@ class _Reader:
         if start == "[" and shape["type"] == "list":
             return (yield from self._list(name, shape["member"], depth))
         # The container is of the wrong kind, whatever it holds. That is an error at any depth.
-        self._types.convert(name, {} if start == "{" else [], is_element=is_element, depth=0)
+        self.types.convert(name, {} if start == "{" else [], is_element=is_element, depth=0)
         raise AssertionError("a container of the other kind is a wrong type")
 
     def _attribute_value(self, needs: Needs, depth: int) -> Steps[Any]:
@@ -185,7 +187,7 @@ class _Reader:
         is_map = shape["type"] == "map"
         for piece in self._text.members():
             if not isinstance(piece, Long):
-                members.update(self._types.convert(name, piece, is_element=False, depth=depth))
+                members.update(self.types.convert(name, piece, is_element=False, depth=depth))
             elif inner := shape["value"] if is_map else shape.get("members", {}).get(piece.name):
                 value = yield from self.value(inner, depth + 1, is_element=is_map)
                 if is_map or value is not None:
@@ -204,7 +206,7 @@ class _Reader:
             if isinstance(piece, Long):
                 elements.append((yield from self.value(inner, depth + 1, is_element=True)))
             else:
-                elements += self._types.convert(name, piece, is_element=False, depth=depth)
+                elements += self.types.convert(name, piece, is_element=False, depth=depth)
             _check_count(name, len(elements))
             yield
         return elements

@@ -114,6 +114,11 @@ class Types:
 
     def __init__(self, shapes: Shapes) -> None:
         self.shapes = shapes
+        self._has_cut_number = False
+
+    def wording(self, of_operation: Wording) -> Wording:
+        """How to word the faults of what was converted. The newer layer reads only integers that fit their type."""
+        return OLDER if self._has_cut_number and of_operation.members else of_operation
 
     def convert(self, name: str, value: Any, *, is_element: bool, depth: int) -> Any:
         """Convert a value at `depth` in its request like `convert_types`. It may be an element of a list or map."""
@@ -121,6 +126,8 @@ class Types:
         kind = shape["type"]
         if kind in _JAVA_CLASS:
             converted = _convert_scalar(kind, value)
+            if kind in _INTEGER_RANGE and (type(value) is not int or converted != value):
+                self._has_cut_number = True
             # The checks of values get base64 as it was sent, however the request was decoded.
             return value if name == "BinaryAttributeValue" else converted
         if depth > _ATTRIBUTE_VALUE_DEPTH_MAX:

@@ -30,7 +30,6 @@ from datamodel.api.shape_checks import (
     Types,
     check_table_name,
     constraint_failures,
-    convert_types,
     decode_object,
     failures_message,
 )
@@ -54,8 +53,6 @@ _MODEL: Final[dict[str, Any]] = json.loads(
     importlib.resources.files("datamodel.api").joinpath("service_model.json").read_bytes()
 )
 _SHAPES: Final[dict[str, Any]] = enforced_shapes(_MODEL["shapes"])
-
-_INTEGERS: Final = frozenset(("Limit", "Segment", "TotalSegments"))
 
 REQUEST_TYPES: Final = requests.REQUEST_TYPES | global_table_requests.REQUEST_TYPES
 """The request class of each operation, by its name."""
@@ -151,22 +148,15 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
     """Return the request's members, both as a dictionary and as its typed request."""
     if operation not in REQUEST_TYPES:
         raise UnknownOperationError
-    raw = decode_object(body)
+    raw, types = decode_object(body), types_of_requests()
     try:
         if operation == "SearchVectors":
             check_search_members(body, raw)
-        members = convert_types(_SHAPES, input_shape(operation), raw)
+        members = types.convert(input_shape(operation), raw, is_element=False, depth=0)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
-    if any(_was_cut(raw[name], members[name]) for name in _INTEGERS & members.keys()):
-        wording = OLDER
-    check_members(operation, members, wording)
+    check_members(operation, members, types.wording(wording))
     return members, typed_request(operation, members)
-
-
-def _was_cut(sent: object, read: int) -> bool:
-    """Whether a number is no integer of 32 bits. The newer layer leaves such a request to the older one."""
-    return type(sent) is not int or sent != read
 
 
 def check_search_members(body: bytes, members: dict[str, Any]) -> None:
