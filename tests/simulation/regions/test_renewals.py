@@ -39,7 +39,7 @@ def write_session(scene, life_s):
 
 def test_an_expiry_from_before_the_horizon_is_remembered_and_reaches_a_restored_region():
     def script(scene):
-        write_session(scene, scene.retention_s + 2 * HOURS_S)
+        write_session(scene, scene.retention_s + 3 * HOURS_S)  # it outlasts `forget_deletions`
         scene.delete(scene.a, "forgotten")
         scene.items["session"] = 1
         scene.forget_deletions()
