@@ -104,7 +104,7 @@ class Soak:
         self._usage = Usage(pids | {"admin-1": second_admin.pid}, nodes)
 
     def _fill_logs_and_caches(self):
-        """Write, read and delete a large table. The rounds alone take most of an hour to fill what has a bound."""
+        """Write, read and delete a large table. The rounds alone fill logs and caches far too slowly."""
         create_table(self._cluster, 3, name := f"{PASSING}filling")
         value = {"S": "x" * FILLING_ITEM_BYTES}
         keys = range(FILLING_MB * 1_000_000 // FILLING_ITEM_BYTES)

@@ -4,33 +4,40 @@ import re
 import threading
 import time
 from pathlib import Path
-from statistics import median
+from statistics import fmean, median
 
 from tests.bench.sizes.meters import space_bytes
 
 MEMORY, FILES, DISK = "MB of memory", "open files", "MB on disk"
 SAMPLE_S = 1.0
-"""Memory and disk rise and fall with each checkpoint and log segment, so a median needs many samples of each."""
+"""Memory and disk rise and fall with each checkpoint and log segment, so a mean needs many samples of each."""
 JUDGED_FROM_S = 1200
 """A third must hold the five minutes between two collections of the engine's garbage, and several log segments."""
 GROWTH_MAX = 0.05
-"""What medians may differ by without a leak: a part of a log segment, and of the engine's garbage and tokens."""
+"""What means may differ by without a leak: a part of a log segment, and of the engine's garbage and tokens."""
 MORE_FILES_MAX = 3
 """The engine keeps each table file open, and their number varies."""
 
 
-def medians(samples):
-    """Return each figure's median in the middle third and in the last third of the samples."""
+def averages(samples):
+    """Return each figure's average in the middle third and in the last third of the samples.
+
+    Of open files it is the median, which ignores a crowd's connections. The others get their mean: the log's space
+    is allocated in large steps, between which a median would jump.
+    """
     third = max(len(samples) // 3, 1)
     thirds = samples[-2 * third : -third] or samples, samples[-third:]
-    return {name: [median(each[name] for each in some) for some in thirds] for name in samples[0]}
+    return {
+        key: [(median if key[1] == FILES else fmean)(each[key] for each in some) for some in thirds]
+        for key in samples[0]
+    }
 
 
 def growth(samples):
     """Name the figures that were not flat."""
     return [
         f"{process}: {figure} went on growing, from {before:.1f} to {last:.1f}"
-        for (process, figure), (before, last) in medians(samples).items()
+        for (process, figure), (before, last) in averages(samples).items()
         if last - before > (MORE_FILES_MAX if figure == FILES else GROWTH_MAX * before)
     ]
 
@@ -79,6 +86,6 @@ class Usage:
         verdict = "" if self._is_judged else f", NOT JUDGED in under {JUDGED_FROM_S // 60} minutes"
         lines = (
             f"  {process}: {figure} {before:.1f}, {last:.1f} ({last / before - 1:+.1%})"
-            for (process, figure), (before, last) in sorted(medians(self._samples).items())
+            for (process, figure), (before, last) in sorted(averages(self._samples).items())
         )
         return "\n".join([f"in the middle and in the last third of the run{verdict}:", *lines])

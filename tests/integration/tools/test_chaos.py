@@ -126,7 +126,7 @@ def test_a_soak_plays_its_faults_equally_often():
 )
 def test_a_soak_demands_flat_figures_after_its_first_third(figure, flat, grown):
     def growth(last):
-        values = 1, 20, 50, 100, 100, 100, last, 900, last
+        values = 1, 20, 50, 100, 100, 100, last, last, last
         return usage.growth([{("node", figure): value} for value in values])
 
     assert growth(flat) == growth(10) == []
