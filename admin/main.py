@@ -152,6 +152,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     platform, _ = with_inspector(_platform_of(flags), flags, ADMIN)
     admin = Admin(options_of(flags), replace(platform, restart=lifetime.restart))
     gc.set_threshold(*GC_THRESHOLDS)
+    system.keep_heap_trimmed()
 
     add_access_metrics(platform.registry, admin.auth_mode, admin.keyring_watch)
     name_tables(names_of(admin.catalog.view))

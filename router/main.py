@@ -72,6 +72,7 @@ def main(argv: Sequence[str]) -> int:
     set_scheduling(flags.scheduling)
     system.allow_open_files()
     system.give_back_freed_memory()
+    system.keep_heap_trimmed()
     listens = client_listens(flags)
     always_enforces = check_access(flags, listens)
     check_clients_tls(flags, listens)

@@ -15,6 +15,7 @@ import select
 import signal
 import socket
 import struct
+import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from fnmatch import fnmatchcase
@@ -457,6 +458,8 @@ _MAPPED_FROM_BYTES: Final = 2 << 20
 # Maximum free bytes at the end of the heap before they are returned to the system: the copies of a few pages.
 _KEPT_BYTES: Final = 16 << 20
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+# A trim takes about 0.3 ms for each MB that it returns, and pages that are needed again must be faulted in.
+_TRIM_INTERVAL_S: Final = 30.0
 
 
 def allow_open_files(wanted: int = OPEN_FILES_WANTED) -> None:
@@ -547,6 +550,24 @@ def give_back_freed_memory(from_bytes: int = _MAPPED_FROM_BYTES) -> None:
     if (mallopt := _c_function("mallopt")) is not None:
         mallopt(_M_MMAP_THRESHOLD, from_bytes)
         mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)
+
+
+def keep_heap_trimmed(interval_s: float = _TRIM_INTERVAL_S) -> None:
+    """Start a thread that returns the free pages inside the heap to the system. Only glibc needs and offers that.
+
+    By itself glibc only shortens the heap, which one block in use prevents. A process would stay as large as it was
+    in its worst burst, and so grow with every fault that is worse than those before.
+    """
+    if (trim := _c_function("malloc_trim")) is None:
+        return
+    import ctypes
+
+    def run() -> None:
+        while True:
+            time.sleep(interval_s)
+            trim(ctypes.c_size_t(0))
+
+    threading.Thread(target=run, name="heap-trimmer", daemon=True).start()
 
 
 def scheduler_times() -> tuple[float, float]:

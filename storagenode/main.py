@@ -123,6 +123,7 @@ def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> 
     set_scheduling(flags.scheduling)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     system.give_back_freed_memory(REUSED_BYTES_MAX)
+    system.keep_heap_trimmed()
     faulthandler.enable()  # (should native code end the process)
     system.allow_open_files(max(OPEN_FILES_WANTED, 8 * OPEN_FILES_PER_MB * flags.engine_memory_mb))
     try:
