@@ -36,7 +36,9 @@ ROUNDS_KEPT = 12
 FILLING_MB = 160
 """More than the four full segments that a node's log keeps, and several times its engine's cache."""
 FILLING_ITEM_BYTES = 8000
-FILLING_SCANS = 6
+FILLING_PARTITIONS = 16
+"""Each stays too small for blob files, whose values do not pass through the cache."""
+FILLING_SCANS = 10
 """Each has a connection of its own, so they go through both routers, to the replicas in their zones."""
 RESTORED_S = 600
 
@@ -105,7 +107,7 @@ class Soak:
 
     def _fill_logs_and_caches(self):
         """Write, read and delete a large table. The rounds alone fill logs and caches far too slowly."""
-        create_table(self._cluster, 3, name := f"{PASSING}filling")
+        create_table(self._cluster, FILLING_PARTITIONS, name := f"{PASSING}filling")
         value = {"S": "x" * FILLING_ITEM_BYTES}
         keys = range(FILLING_MB * 1_000_000 // FILLING_ITEM_BYTES)
         self._write(
