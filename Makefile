@@ -37,7 +37,7 @@ unexport PYTHONDONTWRITEBYTECODE
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo
-	@echo "  CONTRIBUTING.md has more commands, by what you change."
+	@echo "  .ci/changed --list names the tests for what you have changed."
 	@echo "  PYTHON=python3.13 chooses the interpreter, VENV=dir the environment."
 
 # What the cluster needs, and the protobuf code.
@@ -92,7 +92,7 @@ test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, t
 	@$(BIN)/python -m pytest -q $(WORKERS) --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')
 	@$(BIN)/python -m tests.support.not_run
 
-# Run the tests that test-slow leaves out (tests/support/not_run.py)
+# Run the tests that test-slow leaves out (tests/support/long_tests.py)
 test-long: $(GENERATED)
 	@$(BIN)/python -m pytest -q --long -m long $(PYTEST_ARGS)
 

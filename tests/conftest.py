@@ -23,7 +23,7 @@ pytest_plugins = [
     "tests.support.workers.scheduling",
     "tests.support.workers.times",
     "tests.support.tools",
-    "tests.gates.selection",
+    "tests.gates.plugin",
 ]
 
 DAMAGING = (

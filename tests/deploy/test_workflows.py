@@ -40,7 +40,10 @@ def test_actionlint_and_shellcheck_find_nothing():
         ROOT / "deploy/systemd" / name
         for name in ("install", "numbered", "quorate-generator", "wait-for-time")
     ]
-    scripts += [ROOT / name for name in ("tests/deploy/systemd/host", ".ci/run", ".ci/release")]
+    scripts += [
+        ROOT / name
+        for name in ("tests/deploy/systemd/host", ".ci/run", ".ci/release", ".ci/changed")
+    ]
     for command in (["actionlint", *FILES, example], ["shellcheck", *scripts]):
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr

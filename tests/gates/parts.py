@@ -47,7 +47,8 @@ PARTS = {
     **_tests("long", flags="CONSOLE_PICTURES=$RESULTS"),
     "pythons": Part(("make pythons",), needs_tools=False),
     "packages": Part(
-        (".venv/bin/python -m tests.packaging.lowest", "make packages"), needs_tools=False
+        ("make venv", ".venv/bin/python -m tests.packaging.lowest", "make packages"),
+        needs_tools=False,
     ),
     "chaos": Part(("make chaos CHAOS_ARGS=--all-features", "make chaos-stretch")),
     **{

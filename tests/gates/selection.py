@@ -1,16 +1,13 @@
-"""A pytest plugin that gives each test to exactly one part of the gates. `--part NAME` runs that part's tests.
+"""Gives each test to exactly one part of the gates.
 
 The first rule that fits a test decides, and the last rule fits all. So a new test runs in `.ci/run` unless its
 folder, name or marker sends it elsewhere.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from fnmatch import fnmatchcase
-from pathlib import Path
 
-import pytest
-
-from tests.support.not_run import LONG_TESTS
+from tests.support.long_tests import LONG_TESTS
 
 QUICK = "quick"
 """The tests of `make test`."""
@@ -135,42 +132,20 @@ def part_of(node_id: str, markers: Collection[str]) -> str:
     )
 
 
-def _may_hold(file: str, wanted: str) -> bool:
-    """Whether a file below `tests/` can have tests of a part. Importing all the others would slow each worker."""
+def parts_of_file(file: str, may_have: Callable[[str], bool] = lambda _: True) -> set[str]:
+    """Name the parts that can have tests of a file.
+
+    Args:
+        file: Its path from the repository's root.
+        may_have: Says whether the file can hold a text: a marker as `mark.NAME`, or the start of a test's name.
+    """
+    parts = set()
     for part, patterns in RULES:
         for pattern in patterns:
-            of_file, _, of_test = pattern.partition("::")
-            fits = fnmatchcase(file, f"{of_file}*")
-            if part == wanted and (fits or pattern.startswith("@")):
-                return True
-            if fits and not of_test:
-                return False
-    return False
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    names = sorted({part for part, _ in RULES})
-    parser.addoption("--part", choices=names, help="run only the tests of this part of the gates")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("part"):
-        config.option.long = True
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if (part := config.getoption("part")) and collection_path.match("test_*.py"):
-        file = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
-        return None if _may_hold(file, part) else True
-    return None
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if part := config.getoption("part"):
-        kept, others = [], []
-        for item in items:
-            markers = {marker.name for marker in item.iter_markers()}
-            (kept if part_of(item.nodeid, markers) == part else others).append(item)
-        config.hook.pytest_deselected(items=others)
-        items[:] = kept
+            of_file, _, of_test = pattern.replace("@", "::mark.").partition("::")
+            if fnmatchcase(file, f"tests/{of_file}*"):
+                if not of_test:
+                    return parts | {part}
+                if may_have(of_test.partition("*")[0]):
+                    parts.add(part)
+    return parts

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.local.testing.repeat import ROOT, run_pytest
-from tests.support.not_run import LONG_TESTS
+from tests.support.long_tests import LONG_TESTS
 
 DEFINES_A_TEST = re.compile(r"^ *(async )?def test_|^class Test[A-Z]", re.MULTILINE)
 INHERITED = {"tests/contracts/object_stores.py"}
