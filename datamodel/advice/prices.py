@@ -71,12 +71,12 @@ def shipped_text() -> str:
 
 
 def decode_prices(content: bytes) -> str:
-    """The text of a file in UTF-8, or in UTF-16 with a byte order mark. Raises `BadPrices`."""
+    """The text of a file in UTF-8, UTF-16 or UTF-32. Raises `BadPrices`."""
     _check_size(len(content))
     try:
-        return content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8")
+        return content.decode(json.detect_encoding(content))
     except UnicodeDecodeError as error:
-        raise BadPrices(f"byte {error.start} is not UTF-8") from None
+        raise BadPrices(f"byte {error.start} is not {error.encoding.upper()}") from None
 
 
 def read_prices(text: str) -> PriceList:

@@ -1,8 +1,8 @@
 """Finds the root key of a server that `local()` has started."""
 
 import argparse
-import codecs
 import configparser
+import json
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -37,8 +37,7 @@ def find_root_key(flags: Sequence[str], output: str) -> Credentials | None:
 
 def _key_in(content: bytes) -> Credentials:
     """Read a credentials file that the server has accepted. Clients do not import the server's reader."""
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    lines = content.decode("utf-16" if is_wide else "utf-8-sig").splitlines()
+    lines = content.decode(json.detect_encoding(content)).splitlines()
     file = configparser.ConfigParser(interpolation=None, strict=False, allow_no_value=True)
     file.read_file(line.strip() for line in lines)
     # A root key has no blanks, so a comment is whatever follows the first word.

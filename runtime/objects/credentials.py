@@ -1,7 +1,7 @@
 """Reads files of credentials as people type and save them. No message of this module repeats a value."""
 
-import codecs
 import configparser
+import json
 import re
 from typing import Final
 
@@ -13,13 +13,9 @@ _TOKEN: Final = "aws_session_token"
 
 
 def decode_text(content: bytes) -> str:
-    """Return a text file's content with Unix line ends. Raises `ValueError`.
-
-    The file is UTF-8, or UTF-16 with a byte order mark, which is what `>` writes in Windows PowerShell.
-    """
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    """Return a text file's content with Unix line ends. Raises `ValueError`."""
     try:
-        return re.sub(r"\r\n?", "\n", content.decode("utf-16" if is_wide else "utf-8-sig"))
+        return re.sub(r"\r\n?", "\n", content.decode(json.detect_encoding(content)))
     except UnicodeError:
         raise ValueError("not a text file in UTF-8") from None
 

@@ -264,3 +264,12 @@ def test_row_names_without_a_place_in_the_header_are_named():
 
 def test_names_in_the_request_are_taken_as_they_are():
     assert read("0,1, x\n", header=("", "id", " a")) == [(1, {"id": {"N": "1"}, " a": {"S": " x"}})]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_a_file_without_a_byte_order_mark_may_begin_with_any_letter(encoding):
+    """`json.detect_encoding` takes three of these for UTF-8."""
+    layout = Layout("CSV", header=("id", "text"), key_names=("id",), key_types={"id": "S"})
+    batches = ObjectReader(layout).feed("Яна,some text\n".encode(encoding), True)
+    items = [entry.item for batch in batches for entry in batch]
+    assert items == [{"id": {"S": "Яна"}, "text": {"S": "some text"}}]
