@@ -5,7 +5,8 @@ their lines.
 """
 
 import asyncio
-import contextlib
+import logging
+from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import Protocol
 
@@ -20,36 +21,24 @@ _PALETTE = (36, 32, 33, 35, 34, 96, 92, 93, 95, 94)
 _RESET = "\x1b[0m"
 
 
-class LogFile:
-    """A log file in a data directory that is rotated when it is full."""
+class LogFile(RotatingFileHandler):
+    """The rotating log file of a data directory, as the sink of a `LogQueue`."""
+
+    terminator = ""
 
     def __init__(self, data_dir: Path, bytes_max: int = FILE_BYTES_MAX) -> None:
-        """Open the file for appending.
-
-        Raises:
-            OSError: The file cannot be opened.
-        """
-        self.path = data_dir / LOG_FILE
-        self._bytes_max = bytes_max
-        self._file = self.path.open("ab")
+        """Open the file for appending. Raises `OSError`."""
+        path = data_dir / LOG_FILE
+        super().__init__(
+            path, maxBytes=bytes_max, backupCount=1, encoding="utf-8", errors="replace"
+        )
 
     def write(self, text: str) -> None:
-        """Append text. Raises `OSError` if the disk does not take it."""
-        data = text.encode("utf-8", "replace")
-        if self._file.tell() + len(data) > self._bytes_max:
-            self._file.close()
-            self.path.replace(self.path.with_name(f"{LOG_FILE}.1"))
-            self._file = self.path.open("ab")
-        self._file.write(data)
+        """Append text."""
+        self.emit(logging.makeLogRecord({"msg": text}))
 
-    def flush(self) -> None:
-        """Flush buffered text to the file."""
-        self._file.flush()
-
-    def close(self) -> None:
-        """Close the file. What the disk does not take is lost."""
-        with contextlib.suppress(OSError):
-            self._file.close()
+    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802
+        """Lose what the disk does not take, without a traceback on the terminal for each line."""
 
 
 class LineWriter:

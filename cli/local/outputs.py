@@ -8,6 +8,7 @@
 """
 
 import asyncio
+from contextlib import suppress
 from typing import TextIO
 
 from cli.local.console import Console, shown_path
@@ -75,5 +76,6 @@ class Outputs:
         flush_logs()
         if self._file is not None:
             self._logs.close()
-            self._file.close()
+            with suppress(OSError):  # the disk is full
+                self._file.close()
         self._terminal.close()

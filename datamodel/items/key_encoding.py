@@ -37,11 +37,7 @@ from datamodel.items.items import Item, ReadOnlyItem
 from datamodel.items.numbers import decode_number, encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
-try:
-    # For a short key CPython's own MD5 takes a third of the time of OpenSSL's. Some builds leave it out.
-    from _md5 import md5 as _md5  # type: ignore[import-not-found]
-except ImportError:
-    _md5 = partial(hashlib.md5, usedforsecurity=False)
+_md5: Final = partial(hashlib.md5, usedforsecurity=False)
 
 KeyType: TypeAlias = Literal["S", "N", "B"]
 SortOperator: TypeAlias = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
