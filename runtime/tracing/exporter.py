@@ -3,14 +3,10 @@
 The thread sleeps while the queue is empty. It follows no redirect and uses no proxy.
 """
 
-import http.client
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable
 from contextlib import suppress
-from email.utils import parsedate_to_datetime
-from functools import partial
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -63,8 +59,9 @@ class Exporter:
         Raises:
             OSError: The file of CAs cannot be used.
         """
-        self._connect = _connector(destination)
-        self._path = urlsplit(destination.url).path or "/"
+        self._url = destination.url
+        is_plain = urlsplit(destination.url).scheme == "http"
+        self._trust = None if is_plain else https_context(destination.authority_file)
         self._headers = {**destination.headers, "Content-Type": "application/x-protobuf"}
         self._resource = resource
         self._exported = Counter(
@@ -123,8 +120,8 @@ class Exporter:
         for pause_s in (*RETRY_PAUSES_S, 0.0):
             try:
                 answer = self._post(body)
-            except (OSError, UnicodeError, http.client.HTTPException) as error:
-                self._note(f"{type(error).__name__}: {error}")
+            except OSError as error:
+                self._note(str(error))
                 wait_s = pause_s
             else:
                 if 200 <= answer.status < 300:
@@ -141,16 +138,23 @@ class Exporter:
         return 0
 
     def _post(self, body: bytes) -> _Answer:
-        connection = self._connect()
+        import urllib3  # in this thread, so that the process starts no slower
+
+        options = {"timeout": POST_TIMEOUT_S, "retries": False, "preload_content": False}
         try:
-            connection.request("POST", self._path, body, self._headers)
-            with connection.getresponse() as response:
-                content = b""
-                with suppress(OSError, http.client.HTTPException):  # the status holds without it
+            with (
+                urllib3.PoolManager(ssl_context=self._trust, headers=self._headers) as pool,
+                pool.urlopen("POST", self._url, redirect=False, body=body, **options) as response,
+            ):
+                content, asked_s = b"", 0.0
+                # The status holds without these two.
+                with suppress(urllib3.exceptions.HTTPError):
                     content = response.read(ANSWER_BYTES_MAX)
-                return _Answer(response.status, _retry_after_s(response), content)
-        finally:
-            connection.close()
+                with suppress(urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
+                    asked_s = urllib3.Retry().get_retry_after(response) or 0.0
+                return _Answer(response.status, min(asked_s, RETRY_AFTER_S_MAX), content)
+        except (urllib3.exceptions.HTTPError, UnicodeError) as error:
+            raise OSError(f"{type(error).__name__}: {error}") from None
 
     def _note(self, failure: str) -> None:
         """Log when the collector begins to fail, and when it has stopped."""
@@ -159,23 +163,3 @@ class Exporter:
         elif self._is_failing and not failure:
             log.info("the collector takes spans again")
         self._is_failing = bool(failure)
-
-
-def _retry_after_s(response: http.client.HTTPResponse) -> float:
-    """The pause that an answer asks for, or 0. A date counts from the answer's `Date`, whatever our clock says."""
-    asked = response.getheader("Retry-After", "").strip()
-    try:
-        if asked.isdecimal():
-            return min(float(asked), RETRY_AFTER_S_MAX)
-        pause = parsedate_to_datetime(asked) - parsedate_to_datetime(response.getheader("Date", ""))
-    except (ValueError, TypeError, OverflowError):
-        return 0.0
-    return min(max(pause.total_seconds(), 0.0), RETRY_AFTER_S_MAX)
-
-
-def _connector(destination: Destination) -> Callable[[], http.client.HTTPConnection]:
-    parts = urlsplit(destination.url)
-    if parts.scheme == "http":
-        return partial(http.client.HTTPConnection, parts.netloc, timeout=POST_TIMEOUT_S)
-    trust = https_context(destination.authority_file)
-    return partial(http.client.HTTPSConnection, parts.netloc, timeout=POST_TIMEOUT_S, context=trust)

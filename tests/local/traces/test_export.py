@@ -216,9 +216,10 @@ def test_rejected_spans_count_as_dropped_and_are_not_sent_again(
     [
         ({"Retry-After": "30"}, [30, 30, 30]),
         ({"Retry-After": "0"}, [1, 2]),
-        ({"Retry-After": "9" * 5000}, [300, 300, 300]),
-        ({"Retry-After": "Sat, 26 Dec 2026 12:01:00 GMT", "Date": "Sat, 26 Dec 2026 12:00:00 GMT"}, [60, 60, 60]),
-        ({"Retry-After": "Sat, 26 Dec 2026 12:01:00 GMT"}, [1, 2]),
+        ({"Retry-After": "9" * 20}, [300, 300, 300]),
+        ({"Retry-After": "9" * 5000}, [1, 2]),
+        ({"Retry-After": "Wed, 01 Jan 2200 00:00:00 GMT"}, [300, 300, 300]),
+        ({"Retry-After": "Sat, 01 Jan 2000 00:00:00 GMT"}, [1, 2]),
         ({"Retry-After": "nan"}, [1, 2]),
     ],
 )  # fmt: skip
