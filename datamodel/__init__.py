@@ -18,6 +18,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     errors.py, limits.py     every failure and every limit, once
     listings.py              how the listings of all services are cut into pages
     stored_times.py          waiting periods that a wrong clock may have begun
+    formatting.py            times, durations and sizes as text
     plurals.py               a number with its noun, for messages
     compression.py           zstd, on every Python
 

@@ -6,9 +6,8 @@ import sqlite3
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import IO, Final
+from typing import IO
 
 import msgspec
 
@@ -20,11 +19,11 @@ from cli.client.follower_state import Identity
 from cli.connecting.connection import AdminTarget
 from cli.copying.following.export_loading import choose
 from datamodel.errors import DynamoDBError
+from datamodel.formatting import iso_time_ms
 from datamodel.items.items import Item, decode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema
 from runtime.objects.store import NoSuchObject
 
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _Summaries = dict[str, exports.Summary]
 
 
@@ -49,8 +48,7 @@ class Snapshot:
     @property
     def time(self) -> str:
         """The moment as `--time` reads it."""
-        moment = _EPOCH + timedelta(milliseconds=self.at_ms)
-        return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        return iso_time_ms(self.at_ms)
 
 
 def from_archive(admin: AdminTarget, names: Sequence[str], at_ms: int) -> list[Snapshot]:

@@ -4,7 +4,6 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import Any, Final
 
 import grpc
@@ -13,6 +12,7 @@ from cli.base.escaping import printable
 from cli.base.terminal import plain, render_table
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed, ask_admin
+from datamodel.formatting import iso_time
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0
@@ -90,7 +90,7 @@ def notes(found: admin_pb2.SlowRequestsResponse, since_s: float) -> Iterator[str
         elif not router.threshold_ms:
             yield f"the router {router.name} logs no slow requests (--slow-request-ms 0)"
         elif 0 < since_s < router.kept_since_s:
-            yield f"the router {router.name} remembers nothing before {_time(router.kept_since_s)}; see its log"
+            yield f"the router {router.name} remembers nothing before {iso_time(router.kept_since_s)}; see its log"
     if dropped := sum(router.dropped for router in found.routers):
         yield f"slow requests that were dropped because of the log's rate limit: {dropped:,}"
     if found.hidden:
@@ -106,7 +106,7 @@ def notes(found: admin_pb2.SlowRequestsResponse, since_s: float) -> Iterator[str
 def _row(request: admin_pb2.SlowRequest) -> list[str]:
     partition = str(request.partitions[0].group) if request.partitions else "-"
     return [
-        _time(request.time_s),
+        iso_time(request.time_s),
         f"{request.duration_ms:,}",
         request.operation,
         _first_of(request.tables[0] if request.tables else "-", len(request.tables)),
@@ -128,7 +128,7 @@ def _in_detail(request: admin_pb2.SlowRequest) -> str:
     caller = " at ".join(filter(None, (request.caller, request.source_ip)))
     outcome = request.error or "OK"
     lines = [
-        f"{_time(request.time_s)}  {request.operation}{tables} took {request.duration_ms:,} ms: {outcome}",
+        f"{iso_time(request.time_s)}  {request.operation}{tables} took {request.duration_ms:,} ms: {outcome}",
         f"  Request {request.request_id}",
         f"  Over {request.transport} to {request.router}" + (f", from {caller}" if caller else ""),
         "  Time went to: " + ", ".join(f"{part.cause} {part.ms:,} ms" for part in request.spent),
@@ -154,10 +154,6 @@ def _in_detail(request: admin_pb2.SlowRequest) -> str:
         table = render_table(("AT MS", "MS", "WAIT", "PARTITION", "NODE", "OUTCOME"), waits)
         lines += [f"    {line}" for line in table.split("\n")]
     return "\n".join(map(printable, lines))
-
-
-def _time(unix_s: float) -> str:
-    return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _say(message: str) -> None:

@@ -3,7 +3,6 @@
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from typing import Any, Final
 
 import msgspec
@@ -13,6 +12,7 @@ from cli.items.jobs import Job, RefusedItem
 from cli.items.previewing import Example
 from cli.items.reading import Counts
 from cli.items.tasks import COUNT
+from datamodel.formatting import iso_time
 
 EXIT_FAILED: Final = 1
 EXIT_NOT_WRITTEN: Final = 3
@@ -109,9 +109,9 @@ def outcome_text(action: str, counts: Counts) -> str:
 
 def job_line(job: Job, counts: Counts) -> str:
     """Return a stored job in one line."""
-    state = f"finished {shown_time(job.finished_at)}" if job.finished_at else "not finished"
+    state = f"finished {iso_time(job.finished_at)}" if job.finished_at else "not finished"
     return (
-        f"{job.name}: started {shown_time(job.started_at)}, {state}; {outcome_text(job.action, counts)};"
+        f"{job.name}: started {iso_time(job.started_at)}, {state}; {outcome_text(job.action, counts)};"
         f" {job.summary}"
     )
 
@@ -122,15 +122,10 @@ def job_members(job: Job, counts: Counts) -> dict[str, Any]:
         "job": job.name,
         "action": job.action,
         "expressions": job.summary,
-        "started_at": shown_time(job.started_at),
-        "finished_at": shown_time(job.finished_at) if job.finished_at else None,
+        "started_at": iso_time(job.started_at),
+        "finished_at": iso_time(job.finished_at) if job.finished_at else None,
         **msgspec.to_builtins(counts),
     }
-
-
-def shown_time(seconds: float) -> str:
-    """Return Unix seconds in ISO 8601."""
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _change(example: Example) -> str:

@@ -9,8 +9,8 @@ from typing import Final
 
 from cli.base.failures import CommandFailed
 from cli.items.jobs import Job
-from cli.items.reports import shown_time
 from cli.items.tasks import COUNT, UPDATE, Task
+from datamodel.formatting import iso_time
 
 NAME_DIGITS: Final = 12
 """The hexadecimal digits of the digest in a job's default name: enough that two never meet in one table."""
@@ -47,7 +47,7 @@ def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
     if same and task.action == UPDATE:
         last = max(same, key=lambda each: each.finished_at)
         raise CommandFailed(
-            f"this update was finished at {shown_time(last.finished_at)}, as the job {last.name}, and is not"
+            f"this update was finished at {iso_time(last.finished_at)}, as the job {last.name}, and is not"
             f" repeated. `--job {last.name}` shows its result; a new name applies it once more"
         )
     for other in jobs:

@@ -28,10 +28,10 @@ from cli.items.reports import (
     job_line,
     job_members,
     outcome_text,
-    shown_time,
 )
 from cli.items.resuming import default_name, find_job
 from cli.items.tasks import COUNT, DELETE, Expressions, Task
+from datamodel.formatting import iso_time
 
 TIDYING_S: Final = 3.0
 """How long a failed run tries each of its last requests. The endpoint may be what has failed."""
@@ -146,7 +146,7 @@ class _Run:
         if job.finished_at:
             report.counts, report.was_finished = total_of(states.positions(job)), True
             self._say(
-                f"the job {job.name} was finished at {shown_time(job.finished_at)}, with this result"
+                f"the job {job.name} was finished at {iso_time(job.finished_at)}, with this result"
             )
         else:
             given = vars(flags)

@@ -4,12 +4,12 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import Final
 
 from cli.base.terminal import plain, render_table
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed, ask_admin
+from datamodel.formatting import iso_time
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0
@@ -26,10 +26,6 @@ def run_triggers(flags: argparse.Namespace) -> int:
         return 1
     print(json.dumps(plain(answer), indent=2) if flags.json else "\n".join(_lines(answer)))
     return int(any(each.problem for each in answer.triggers))
-
-
-def _time(unix_ms: int) -> str:
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _lines(answer: admin_pb2.Triggers) -> Iterator[str]:
@@ -63,9 +59,9 @@ def _lines(answer: admin_pb2.Triggers) -> Iterator[str]:
         if each.problem:
             yield f"{each.id[:SHORT_ID]} is held up: {each.problem}"
         if each.last_error not in ("", each.problem):
-            yield f"{each.id[:SHORT_ID]} last failed at {_time(each.last_error_ms)}: {each.last_error}"
+            yield f"{each.id[:SHORT_ID]} last failed at {iso_time(each.last_error_ms / 1000)}: {each.last_error}"
     for lost in answer.given_up:
         yield (
-            f"{_time(lost.time_ms)} gave up {lost.records} of {lost.shard_id}, {lost.first} to {lost.last}: "
-            f"{lost.condition} {lost.error}"
+            f"{iso_time(lost.time_ms / 1000)} gave up {lost.records} of {lost.shard_id},"
+            f" {lost.first} to {lost.last}: {lost.condition} {lost.error}"
         )

@@ -1,7 +1,6 @@
 """A recovery's plan in words: what is given up, what goes on, and which acknowledged writes may be lost. Pure."""
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import Final
 
 from admin.control.tables.partition_owners import PartitionOwners
@@ -13,6 +12,7 @@ from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
 from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
 from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
+from datamodel.formatting import iso_time_ms
 from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
 from datamodel.items.shown_keys import shown_key
 from datamodel.plurals import counted
@@ -67,7 +67,7 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield "These partitions go on from the copy that is left:"
     for _, kept in sorted(plan.survivors.items()):
         held = kept.copy.held
-        loss = f"writes acknowledged after {_time(held.complete_us)} may be lost"
+        loss = f"writes acknowledged after {iso_time_ms(held.complete_us // 1000)} may be lost"
         if not held.complete_us:
             loss = "all acknowledged writes may be lost"
         if held.partition.group != CATALOG_GROUP and index_of_key(held.partition.start):
@@ -199,8 +199,3 @@ def _share(row: PartitionRow, start: bytes, end: bytes) -> str:
         return 100 * int.from_bytes(digits, "big") / (1 << 8 * _HASH_BYTES)
 
     return f"keys from {percent(start):.4g} % to {percent(end):.4g} %"
-
-
-def _time(unix_us: int) -> str:
-    moment = datetime.fromtimestamp(unix_us // 1000 / 1000, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -13,8 +13,8 @@ from cli.rewinding.deciding import WRITES, Outcome
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines
 from cli.rewinding.starts import Start
+from datamodel.formatting import iso_time_ms
 from datamodel.items.items import Item
-from runtime.archive.losses import shown_time
 
 EXIT_FAILED: Final = 1
 EXIT_NOT_ALL: Final = 3
@@ -46,7 +46,7 @@ class Example(NamedTuple):
 
 def shown(time_ms: int) -> str:
     """Return a time as `--to` and `--until` take it."""
-    return shown_time(time_ms * 1000)
+    return iso_time_ms(time_ms)
 
 
 class Report:

@@ -1,8 +1,9 @@
 """The condition keys that every request has, whichever service it calls."""
 
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
 from typing import Final, NamedTuple
+
+from datamodel.formatting import iso_time
 
 
 class Circumstances(NamedTuple):
@@ -31,6 +32,6 @@ GLOBAL_KEYS: Final[Mapping[str, Callable[[Circumstances], str]]] = {
     "aws:useragent": lambda of: of.user_agent,
     "aws:requestedregion": lambda of: of.region,
     "aws:resourceaccount": lambda of: of.account_id,
-    "aws:currenttime": lambda of: f"{datetime.fromtimestamp(of.time_s, UTC):%Y-%m-%dT%H:%M:%SZ}",
+    "aws:currenttime": lambda of: iso_time(of.time_s),
     "aws:epochtime": lambda of: str(int(of.time_s)),
 }

@@ -3,10 +3,10 @@
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import cached_property
 from typing import Any
 
+from datamodel.formatting import iso_time
 from datamodel.policies.documents import Policy
 from datamodel.policies.variables import Context, ContextValue, tag_value
 
@@ -83,7 +83,7 @@ class Principal:
     def _own_keys(self) -> dict[str, ContextValue]:
         issue_time = None
         if self.is_temporary and self.issued_at is not None:
-            issue_time = f"{datetime.fromtimestamp(self.issued_at, UTC):%Y-%m-%dT%H:%M:%SZ}"
+            issue_time = iso_time(self.issued_at)
         derived = {
             "aws:username": self.name if self.kind is PrincipalKind.USER else None,
             "aws:userid": self.user_id,

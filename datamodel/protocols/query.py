@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from datamodel.errors import DynamoDBError
@@ -109,11 +108,6 @@ class Query(WireProtocol):
     def _document(self, root: str, content: Mapping[str, bytes]) -> bytes:
         start, end = f'<{root} xmlns="{self._namespace}">', f"</{root}>\n"
         return start.encode() + _XML.structure(content) + end.encode()
-
-
-def timestamp(unix_s: float) -> str:
-    """Format a time in whole seconds, as IAM, STS and the audit trail show it."""
-    return f"{datetime.fromtimestamp(unix_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _not_found(operation: str, version: str) -> InvalidAction:

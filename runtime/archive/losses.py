@@ -1,15 +1,13 @@
 """Sentences that say which items and seconds an archive lacks. Pure."""
 
-from datetime import UTC, datetime
-
+from datamodel.formatting import iso_time_ms
 from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE, hash_share
 from runtime.archive.formats import PartEntry
 
 
 def shown_time(time_us: int) -> str:
     """A time as ISO 8601, to the millisecond."""
-    moment = datetime.fromtimestamp(time_us // 1000 / 1000, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return iso_time_ms(time_us // 1000)
 
 
 def lost_changes(start: bytes, end: bytes, first_us: int, last_us: int, reason: str) -> str:

@@ -9,9 +9,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from datamodel.errors import DynamoDBError
+from datamodel.formatting import iso_time
 from datamodel.policies.principals import Principal, PrincipalKind
 from datamodel.protocols.forms import FORM_BYTES_MAX
-from datamodel.protocols.query import timestamp
 from datamodel.signatures.claims import loggable_key_id, loggable_message
 
 Event: TypeAlias = dict[str, Any]
@@ -67,7 +67,7 @@ def user_identity(principal: Principal) -> Event:
 
 
 def _session_context(principal: Principal) -> Event:
-    created = timestamp(principal.issued_at or 0)
+    created = iso_time(principal.issued_at or 0)
     context: Event = {"attributes": {"creationDate": created, "mfaAuthenticated": "false"}}
     if principal.role_arn is not None:
         context["sessionIssuer"] = {

@@ -14,7 +14,7 @@ from uuid import UUID
 
 from prometheus_client import Counter, Gauge
 
-from datamodel.protocols.query import timestamp
+from datamodel.formatting import iso_time
 from runtime.audit.events import OWN_SOURCE, Event, encode_event
 from runtime.process.platform import Platform
 
@@ -142,7 +142,7 @@ class Trail:
         category = event.get("eventCategory", "Management")
         whole = {
             "eventVersion": "1.08",
-            "eventTime": timestamp(now_s),
+            "eventTime": iso_time(now_s),
             "eventType": "AwsApiCall",
             **event,
             "eventID": event_id,

@@ -11,6 +11,7 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.target import Batch, Outcome
 from admin.triggers.targets.kafka import Producer
 from datamodel.catalog.triggers.rows import LATEST, MappingRow, Members
+from datamodel.formatting import iso_time, iso_time_ms
 from datamodel.services.triggers.functions import Account
 from datamodel.services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn
 from runtime.objects.store import Bucket, StoreError
@@ -18,11 +19,6 @@ from runtime.process.aws_client import sns_publish
 from runtime.triggers.store import GivenUp
 
 _ACCOUNT_IN_URL: Final = re.compile(r"/(\d{12})/[^/]+$")
-
-
-def iso_time(unix_s: float, unit: str = "seconds") -> str:
-    """Return a time as Lambda writes it in events."""
-    return datetime.fromtimestamp(unix_s, UTC).isoformat(timespec=unit).replace("+00:00", "Z")
 
 
 def failure_report(
@@ -44,7 +40,7 @@ def failure_report(
         },
         "responseContext": response if attempts else None,
         "version": "1.0",
-        "timestamp": iso_time(given_up.time_ms / 1000, "milliseconds"),
+        "timestamp": iso_time_ms(given_up.time_ms),
         "DDBStreamBatchInfo": {
             "shardId": given_up.shard_id,
             "startSequenceNumber": given_up.first,

@@ -10,10 +10,11 @@ import msgspec
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.functions.functions import LAMBDA_METRICS, Functions
-from admin.triggers.targets.failures import FailureReports, failure_report, iso_time
+from admin.triggers.targets.failures import FailureReports, failure_report
 from admin.triggers.targets.records import BY_EXPIRY
 from datamodel.catalog.rows import StreamRow
 from datamodel.catalog.triggers.rows import FunctionRow, MappingRow, Members
+from datamodel.formatting import iso_time
 from datamodel.metrics.series import MILLISECONDS, series_of
 from datamodel.services.triggers.errors import InvalidValue
 from datamodel.services.triggers.filters import compile_filters

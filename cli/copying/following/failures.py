@@ -1,6 +1,5 @@
 """The reasons for which a follower stops. Each message says what the user can do."""
 
-from datetime import UTC, datetime
 from typing import Final
 
 from cli.base.failures import CommandFailed
@@ -35,8 +34,3 @@ class LeaseHeld(CommandFailed):
 
 class LeaseLost(CommandFailed):
     """Another follower has taken this one's place, or its state was removed."""
-
-
-def shown_time(at: float) -> str:
-    """Return a Unix time as messages show it."""
-    return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -44,7 +44,7 @@ from cli.client.tables import await_table, describe
 from cli.copying.following.applying import Applier
 from cli.copying.following.changes import Record, value_of
 from cli.copying.following.export_loading import ExportLoad
-from cli.copying.following.failures import Gap, shown_time
+from cli.copying.following.failures import Gap
 from cli.copying.following.inspecting import Inspector
 from cli.copying.following.lease import Lease, await_free
 from cli.copying.following.options import Options
@@ -54,6 +54,7 @@ from cli.copying.following.scanning import ScanLoad
 from cli.copying.following.unanswered import inherited
 from cli.copying.protections import GUARDS
 from cli.copying.settings import Setting
+from datamodel.formatting import iso_time
 
 LAST_KEYS_MAX: Final = 1000
 LAST_KEYS_BYTES_MAX: Final = 100_000
@@ -428,7 +429,7 @@ class Follower:
         is_late = self._timing.now_s() - state.replay_from > self._intervals.reach_s
         if is_late and state.progress.phase is Phase.LOADING:
             raise Gap(
-                f"the load needs the changes from {shown_time(state.replay_from)} on, and has outlasted them."
+                f"the load needs the changes from {iso_time(state.replay_from)} on, and has outlasted them."
                 " Load faster, or from exports"
             )
 

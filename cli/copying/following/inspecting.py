@@ -32,12 +32,12 @@ from cli.copying.following.failures import (
     LeaseHeld,
     StreamChanged,
     TableReplaced,
-    shown_time,
 )
 from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Protections
 from datamodel.advice.prices import read_prices, shipped_text
+from datamodel.formatting import iso_time
 
 EXPORT_BLUR_S: Final = 60.0
 """AWS may leave out of an export what was written this long before its time."""
@@ -326,15 +326,15 @@ class Inspector:
         options, now = self._options, self._source.timing.now_s()
         on_at = created_at(Stream(self._source, table["LatestStreamArn"]).describe())
         if moment - options.overlap_s > now + ROUNDING_S:
-            raise CommandFailed(f"{what} is of {shown_time(moment)}, which is in the future")
+            raise CommandFailed(f"{what} is of {iso_time(moment)}, which is in the future")
         if on_at > max(moment - blur_s, table.get("CreationDateTime", 0)) + ROUNDING_S:
             raise CommandFailed(
-                f"{what} needs the changes from {shown_time(moment - blur_s)} on, and the stream of {self._old}"
-                f" was switched on at {shown_time(on_at)}: take a later one"
+                f"{what} needs the changes from {iso_time(moment - blur_s)} on, and the stream of {self._old}"
+                f" was switched on at {iso_time(on_at)}: take a later one"
             )
         if now - max(moment - options.overlap_s, on_at) > options.intervals.reach_s:
             raise CommandFailed(
-                f"{what} is of {shown_time(moment)}, and the stream of {self._old} no longer reaches back to it:"
+                f"{what} is of {iso_time(moment)}, and the stream of {self._old} no longer reaches back to it:"
                 " take a later one"
             )
 

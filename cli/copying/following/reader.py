@@ -20,11 +20,12 @@ from typing import Final, NamedTuple
 from cli.client.endpoints import Endpoint, OnWait, Refused
 from cli.client.follower_state import ShardPosition
 from cli.copying.following.changes import Record
-from cli.copying.following.failures import Gap, shown_time
+from cli.copying.following.failures import Gap
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.options import Options
 from cli.copying.following.polling import Poll
 from cli.copying.following.stream import NOT_FOUND, TRIMMED, Listing, Page, Stream
+from datamodel.formatting import iso_time
 
 PAGES_PER_THREAD: Final = 4
 """A round reads this many pages for each thread at most. A page has up to 1 MB, so this bounds the memory."""
@@ -223,7 +224,7 @@ class StreamReader:
         current_at = self._lineage.current_at()
         if self._is_out_of_reach(max(current_at, self._created_at or 0.0)):
             raise Gap(
-                f"changes have been applied only up to {shown_time(current_at)},"
+                f"changes have been applied only up to {iso_time(current_at)},"
                 f" and the stream keeps them for {self._intervals.retention_s / 3600:g} hours"
             )
 

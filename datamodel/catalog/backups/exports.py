@@ -1,7 +1,6 @@
 """An export: its row, and how answers and the summary manifest show it."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any, Final, Literal
 
 import msgspec
@@ -12,6 +11,7 @@ from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.json_rows import json_row_kind
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.expressions.selections import Selection
+from datamodel.formatting import iso_time_ms
 from datamodel.items.key_encoding import KeySchema
 
 INCREMENTAL_BILLED_BYTES_MIN: Final = 10_000_000
@@ -163,15 +163,18 @@ def summary_manifest(
     """The members of `manifest-summary.json`, in the service's order."""
     period = row.period
     if period is None:
-        times, more = {"exportTime": _iso(row.time_ms)}, {}
+        times, more = {"exportTime": iso_time_ms(row.time_ms)}, {}
     else:
-        times = {"exportFromTime": _iso(period.from_ms), "exportToTime": _iso(row.time_ms)}
+        times = {
+            "exportFromTime": iso_time_ms(period.from_ms),
+            "exportToTime": iso_time_ms(row.time_ms),
+        }
         more = {"outputView": period.view, "exportType": "INCREMENTAL_EXPORT"}
     return {
         "version": "2020-06-30" if period is None else "2023-08-01",
         "exportArn": export_arn(region, account_id, row.table_name, row.export_id),
-        "startTime": _iso(row.started_ms),
-        "endTime": _iso(row.ended_ms),
+        "startTime": iso_time_ms(row.started_ms),
+        "endTime": iso_time_ms(row.ended_ms),
         "tableArn": table_arn(region, account_id, row.table_name),
         "tableId": row.table_uuid,
         **times,
@@ -187,10 +190,6 @@ def summary_manifest(
         # Not AWS's. Without it, a reader of the files would take a part of the table for the whole.
         **({"hasFilter": True} if row.selection else {}),
     }
-
-
-def _iso(at_ms: int) -> str:
-    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{at_ms % 1000:03d}Z"
 
 
 EXPORT_ROWS: Final = json_row_kind("export", ExportRow, lambda row: row.export_id)

@@ -1,15 +1,14 @@
 """How notes and refusals name times and lists of things."""
 
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
 from typing import Final
+
+from datamodel.formatting import iso_time_ms
 
 NAMES_SHOWN_MAX: Final = 10
 """Maximum names that one sentence lists. The others are only counted."""
 UNREADABLE: Final = "the store cannot be read"
 """Begins a verification's problem that is no damage, so that a new copy of the table would not repair it."""
-
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def some(names: Iterable[str]) -> str:
@@ -21,6 +20,4 @@ def some(names: Iterable[str]) -> str:
 
 def time_text(at_ms: int) -> str:
     """Return a time as ISO 8601 in UTC, with milliseconds if it has any. Commands take this form."""
-    moment = _EPOCH + timedelta(milliseconds=at_ms)
-    text = moment.isoformat(timespec="milliseconds" if at_ms % 1000 else "seconds")
-    return text.replace("+00:00", "Z")
+    return iso_time_ms(at_ms).replace(".000Z", "Z")

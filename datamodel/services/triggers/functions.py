@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from datamodel.catalog.triggers.rows import LATEST, FunctionRow, Members
+from datamodel.formatting import iso_time_ms
 from datamodel.services.triggers.errors import InvalidValue, NotFound
 
 LOG_GROUP_PREFIX: Final = "/aws/lambda/"
@@ -155,8 +155,7 @@ def _check_variables(variables: Mapping[str, str]) -> None:
 
 def shown_time(time_ms: int) -> str:
     """Return a time as Lambda writes it."""
-    text = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")
-    return text.replace("+00:00", "+0000")
+    return iso_time_ms(time_ms).replace("Z", "+0000")
 
 
 def describe_function(row: FunctionRow, account: Account, qualifier: str = "") -> Members:

@@ -20,8 +20,8 @@ from datamodel.catalog.identities.rules import (
     check_quota,
 )
 from datamodel.errors import AccessDeniedError
+from datamodel.formatting import iso_time
 from datamodel.policies.principals import PrincipalKind
-from datamodel.protocols.query import timestamp
 from router.services.iam.calls import Handler, IamCall, Result
 from router.services.iam.pages import page
 
@@ -66,7 +66,7 @@ def _get_last_used(call: IamCall) -> Result:
     last = {"ServiceName": "N/A", "Region": "N/A"}
     if (use := directory.row(KeyUse, key_id)) is not None:
         last = {
-            "LastUsedDate": timestamp(use.used_s),
+            "LastUsedDate": iso_time(use.used_s),
             "ServiceName": use.service,
             "Region": call.region,
         }
@@ -90,7 +90,7 @@ def _metadata(key: AccessKey, user: User | None) -> Result:
         "UserName": None if user is None else user.name,
         "AccessKeyId": key.id,
         "Status": "Active" if key.is_active else "Inactive",
-        "CreateDate": timestamp(key.created_s),
+        "CreateDate": iso_time(key.created_s),
     }
 
 

@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 from datamodel.catalog.identities.directory import Directory
 from datamodel.catalog.identities.rows import Entity, Identity, ManagedPolicy, PolicyVersion, Role
+from datamodel.formatting import iso_time
 from datamodel.policies.bindings import show_principals
-from datamodel.protocols.query import timestamp
 from router.services.iam.calls import NOUNS, Result
 
 
@@ -29,7 +29,7 @@ def summary(directory: Directory, entity: Entity) -> Result:
         f"{noun}Name": entity.name,
         f"{noun}Id": entity.id,
         "Arn": directory.arn(entity),
-        "CreateDate": timestamp(entity.created_s),
+        "CreateDate": iso_time(entity.created_s),
     }
     if isinstance(entity, Role):
         trust = show_principals(entity.trust_policy, entity.trusted_ids, directory.arn_of_id)
@@ -67,7 +67,7 @@ def policy_summaries(directory: Directory, policies: Iterable[ManagedPolicy]) ->
             "AttachmentCount": attachments[directory.arn(policy)],
             "PermissionsBoundaryUsageCount": boundaries[directory.arn(policy)],
             "IsAttachable": True,
-            "UpdateDate": timestamp(policy.versions[-1].created_s),
+            "UpdateDate": iso_time(policy.versions[-1].created_s),
         }
         for policy in policies
     ]
@@ -78,7 +78,7 @@ def version_summary(policy: ManagedPolicy, version: PolicyVersion) -> Result:
     return {
         "VersionId": version.id,
         "IsDefaultVersion": version.id == policy.default_version,
-        "CreateDate": timestamp(version.created_s),
+        "CreateDate": iso_time(version.created_s),
     }
 
 

@@ -16,9 +16,9 @@ from datamodel.catalog.identities.rules import (
     check_identity_unused,
     check_quota,
 )
+from datamodel.formatting import iso_time
 from datamodel.policies.bindings import bind_principals
 from datamodel.policies.documents import PolicyKind, parse_new_policy, policy_size
-from datamodel.protocols.query import timestamp
 from router.services.iam.calls import NOUNS, Handler, IamCall, Result, for_kinds
 from router.services.iam.descriptions import (
     details,
@@ -64,7 +64,7 @@ def _get_user(call: IamCall) -> Result:
         return {"User": details(call.directory, user)}
     root, keys = call.principal, call.directory.keys_of(ROOT_ID)
     created_s = min((key.created_s for key in keys), default=0)
-    return {"User": {"UserId": root.user_id, "Arn": root.arn, "CreateDate": timestamp(created_s)}}
+    return {"User": {"UserId": root.user_id, "Arn": root.arn, "CreateDate": iso_time(created_s)}}
 
 
 # --- groups ---

@@ -17,7 +17,7 @@ from datamodel.catalog.identities.rows import (
 from datamodel.catalog.identities.rules import (
     check_quota,
 )
-from datamodel.protocols.query import timestamp
+from datamodel.formatting import iso_time
 from router.services.iam.calls import Handler, IamCall, Result
 from router.services.iam.descriptions import (
     tag_list,
@@ -50,7 +50,7 @@ def _get(call: IamCall) -> Result:
         "Url": provider.name,
         "ClientIDList": provider.client_ids,
         "ThumbprintList": provider.thumbprints,
-        "CreateDate": timestamp(provider.created_s),
+        "CreateDate": iso_time(provider.created_s),
         "Tags": tag_list(provider),
     }
 

@@ -12,8 +12,8 @@ from datamodel.catalog.identities.ids import SESSION_KEY_PREFIX, new_key_id, new
 from datamodel.catalog.identities.rows import ROOT_ID
 from datamodel.catalog.identities.sessions import Session, session_arn
 from datamodel.errors import AccessDeniedError, ServiceUnavailableError
+from datamodel.formatting import iso_time
 from datamodel.policies.principals import PrincipalKind
-from datamodel.protocols.query import timestamp
 from router.access.authentication import console_session_of
 from router.services.identity_service import IdentityService
 from router.services.serving import Handler, ServiceCall
@@ -140,7 +140,7 @@ async def _issue(call: ServiceCall, admission: Admission, session: Session) -> _
             "AccessKeyId": key_id,
             "SecretAccessKey": secret,
             "SessionToken": token,
-            "Expiration": timestamp(session.expires_s),
+            "Expiration": iso_time(session.expires_s),
         },
         "SessionTokenSize": len(token),
         "SessionTokenUtilization": ceil(100 * len(token) / TOKEN_BYTES_MAX),
