@@ -16,7 +16,7 @@ from cli.connecting.connection import AdminTarget, admin_stub
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed
 from datamodel.advice import hot_keys
-from datamodel.advice.findings import counted, duration, moment, money, size
+from datamodel.advice.findings import moment, money
 from datamodel.advice.prices import (
     PRICES_BYTES_MAX,
     BadPrices,
@@ -24,6 +24,8 @@ from datamodel.advice.prices import (
     read_prices,
     shipped_text,
 )
+from datamodel.formatting import duration, size
+from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime.settings.tls import CLUSTER_TLS
 

@@ -4,6 +4,8 @@ import textwrap
 from collections.abc import Iterator
 from typing import Any, Final, TypeAlias
 
+from humanize import naturalsize
+
 from cli.benchmarking import sizing
 from cli.benchmarking.cluster_cpu import Usage
 from cli.benchmarking.tally import Histogram, Outcomes, Tally
@@ -134,6 +136,4 @@ def _shown_ms(ms: float | None) -> str:
 
 
 def _shown_gb(gb: float) -> str:
-    if gb < 1:
-        return f"{max(gb * 1000, 1):.0f} MB"
-    return f"{round(gb, 1):g} GB" if gb < 1000 else f"{round(gb / 1000, 1):g} TB"
+    return naturalsize(gb * 1e9)

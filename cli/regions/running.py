@@ -14,7 +14,7 @@ from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import render_replicas, render_verdicts
-from datamodel.advice.findings import size
+from datamodel.formatting import size
 from datamodel.plurals import counted
 from proto import admin_pb2
 

@@ -25,7 +25,7 @@ from cli.seeding.protection import Protection, protection_of
 from cli.seeding.reading import read_seed
 from cli.seeding.seed import Seed, Step, lacks_key, step_of
 from cli.seeding.templates.inputs import Inputs, parameters_of
-from datamodel.advice.findings import counted
+from datamodel.plurals import counted
 from runtime.settings.general import ACCOUNT_ID, REGION
 
 SEED_BYTES_MAX: Final = 512 << 20

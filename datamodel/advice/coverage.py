@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from datamodel.advice.findings import counted, duration, moment
+from datamodel.advice.findings import moment
 from datamodel.advice.usage import Span
+from datamodel.formatting import duration
+from datamodel.plurals import counted
 
 GAP_S_MAX: Final = 1800
 """The longest gap in admins' records that still allows calling something unused. They record every five minutes.

@@ -42,22 +42,6 @@ def money(value: float, currency: str) -> str:
     return f"{sign}${number}" if currency == "USD" else f"{sign}{number} {currency}"
 
 
-def duration(seconds: float) -> str:
-    """Format a duration in the largest unit of which it has at least two."""
-    for unit_s, noun in ((365 * 86_400, "year"), (86_400, "day"), (3600, "hour")):
-        if seconds >= 2 * unit_s:
-            return counted(seconds // unit_s, noun)
-    return counted(seconds // 60, "minute")
-
-
-def size(count: float) -> str:
-    """Format a number of bytes, in units of 1,024 like DynamoDB's limits."""
-    for power, unit in ((40, "TB"), (30, "GB"), (20, "MB"), (10, "KB")):
-        if count >= 1 << power:
-            return f"{count / (1 << power):,.1f} {unit}"
-    return counted(count, "byte")
-
-
 def moment(unix_s: float) -> str:
     """Format a Unix time to the minute."""
     return f"{datetime.fromtimestamp(unix_s, UTC):%Y-%m-%d %H:%M} UTC"

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from datamodel.advice.commands import Commands
-from datamodel.advice.findings import Finding, counted, moment, subject
+from datamodel.advice.findings import Finding, moment, subject
 from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
+from datamodel.plurals import counted
 
 KIND: Final = "hot_partition_key"
 SHARE_MIN: Final = 0.2

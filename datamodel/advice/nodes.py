@@ -7,7 +7,8 @@ from statistics import median
 from typing import Final
 
 from datamodel.advice.commands import Commands
-from datamodel.advice.findings import Finding, duration, size
+from datamodel.advice.findings import Finding
+from datamodel.formatting import duration, size
 
 BUSY_SHARE: Final = 0.99
 """The quantile of a node's load measurements that counts as its high load."""

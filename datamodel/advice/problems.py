@@ -8,17 +8,19 @@ from typing import Final
 
 from datamodel.advice.commands import Commands, throughput
 from datamodel.advice.coverage import LATE_S_MAX
-from datamodel.advice.findings import Finding, counted, duration, moment, size, subject
+from datamodel.advice.findings import Finding, moment, subject
 from datamodel.advice.replay import TARGET_PERCENT
 from datamodel.advice.usage import PartUsage, Span, TableUsage
 from datamodel.catalog.scaling.targets import Side
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
+from datamodel.formatting import duration, size
 from datamodel.limits import (
     ITEM_SIZE_BYTES_MAX,
     PARTITION_READ_UNITS_MAX,
     PARTITION_WRITE_UNITS_MAX,
     TABLE_CAPACITY_UNITS_MAX,
 )
+from datamodel.plurals import counted
 
 PROVISIONED: Final = "ProvisionedThroughput"
 KEY_RANGE: Final = "KeyRangeThroughput"

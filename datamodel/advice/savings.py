@@ -14,12 +14,14 @@ from datamodel.advice.costs import (
     class_prices,
     other_class,
 )
-from datamodel.advice.findings import Finding, counted, duration, money
+from datamodel.advice.findings import Finding, money
 from datamodel.advice.prices import PriceList, amount
 from datamodel.advice.replay import TARGET_PERCENT
 from datamodel.advice.usage import TableUsage
 from datamodel.catalog.scaling.targets import Place, Side
+from datamodel.formatting import duration
 from datamodel.limits import TABLE_CAPACITY_UNITS_MAX
+from datamodel.plurals import counted
 
 SAVING_MIN: Final = 0.15
 """Minimum saving that is advised, as a share of the bill."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from admin.control.regions.verdicts import FILLING, REPAIRING, UNPROVEN, WORST_FIRST
-from datamodel.advice.findings import duration
+from datamodel.formatting import duration
 from proto.admin_pb2 import ReplicaVerdict
 from proto.wire.region_messages import BEHIND_MS
 

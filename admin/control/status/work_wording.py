@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from datamodel.advice.findings import duration, size
+from datamodel.formatting import duration, size
 from proto.admin_pb2 import Work
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from cli.base.progress import PROGRESS_S, ProgressLine
 from cli.client.follower_state import Phase, Progress
-from cli.copying.following.plans import shown_duration
+from datamodel.formatting import duration
 
 RATE_WINDOW_S: Final = 5.0
 """Rates are averages over this time, because pages arrive in bursts."""
@@ -22,7 +22,7 @@ def status_line(progress: Progress, rate: float) -> str:
         share = f" of about {progress.expected:,}" if is_known else ""
         return f"loading, {progress.loaded:,}{share} items, {rate:,.0f} a second, not ready"
     return (
-        f"following, {progress.changes:,} changes, {rate:,.0f} a second, lag {shown_duration(progress.lag_s)},"
+        f"following, {progress.changes:,} changes, {rate:,.0f} a second, lag {duration(progress.lag_s)},"
         f" {'ready for the switch' if progress.is_ready else 'not ready'}"
     )
 

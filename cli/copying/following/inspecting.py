@@ -37,7 +37,7 @@ from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Protections
 from datamodel.advice.prices import read_prices, shipped_text
-from datamodel.formatting import iso_time
+from datamodel.formatting import duration, iso_time
 
 EXPORT_BLUR_S: Final = 60.0
 """AWS may leave out of an export what was written this long before its time."""
@@ -367,7 +367,7 @@ class Inspector:
             seconds = plans.scan_seconds(work, self._options)
             if seconds > self._options.intervals.reach_s:
                 raise CommandFailed(
-                    f"the scan of {self._old} would take {plans.shown_duration(seconds)} at its pace, longer than"
+                    f"the scan of {self._old} would take {duration(seconds)} at its pace, longer than"
                     " the stream keeps changes: raise --read-units or --rate, or load with --from-export"
                 )
         return plans.plan_lines(work, self._options, read_prices(shipped_text()))

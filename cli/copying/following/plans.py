@@ -6,10 +6,10 @@ from typing import Final, NamedTuple
 from cli.client.definitions import Members
 from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES, default_units, provisioned_units
 from cli.copying.following.options import Options
+from datamodel import formatting
 from datamodel.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
 
 MONTH_S: Final = 30 * 86_400
-MB: Final = 1 << 20
 GB: Final = 1 << 30
 GB_OUT: Final = Unsure(0.09)
 """The price of traffic out of AWS. The price list has only what the advice on capacity needs."""
@@ -53,9 +53,9 @@ def plan_lines(work: Work, options: Options, prices: PriceList) -> list[str]:
     if work.load == "scan":
         seconds = scan_seconds(work, options)
         lines.append(
-            f"will scan about {work.items:,} items ({_shown_size(size)}) at up to"
+            f"will scan about {work.items:,} items ({formatting.size(size)}) at up to"
             f" {scan_pace(work.table, options):,} read units a second"
-            + (f", which takes {shown_duration(seconds)} or more" if seconds >= 1 else "")
+            + (f", which takes {formatting.duration(seconds)} or more" if seconds >= 1 else "")
         )
     elif work.load == "export":
         lines.append(f"will load {work.items:,} lines of exports, and scan nothing")
@@ -129,16 +129,3 @@ def shown_cost(quantity: float, price: Price) -> str:
     dollars = quantity * amount(price)
     text = f"${dollars:,.2f}" if dollars >= 0.005 else "under $0.01"
     return f"{text} (unsure price)" if isinstance(price, Unsure) else text
-
-
-def _shown_size(size: float) -> str:
-    if size >= GB:
-        return f"{size / GB:,.1f} GB"
-    return f"{size / MB:.1f} MB" if size >= MB else f"{math.ceil(size / 1024)} KB"
-
-
-def shown_duration(seconds: float) -> str:
-    """Return a duration in the largest unit of which it has two."""
-    if seconds >= 7200:
-        return f"{seconds / 3600:,.1f} h"
-    return f"{seconds / 60:.0f} min" if seconds >= 120 else f"{seconds:.1f} s"

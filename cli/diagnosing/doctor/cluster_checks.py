@@ -16,9 +16,9 @@ from cli.diagnosing.doctor.verdicts import (
     Thresholds,
     Unchecked,
     Verdict,
-    duration,
     some,
 )
+from datamodel.formatting import duration
 from datamodel.plurals import counted
 from runtime.inspection.asking import OLDER
 from runtime.settings.placement import ROUND_TRIP_MS_MAX

@@ -10,8 +10,8 @@ from cli.diagnosing.doctor.verdicts import (
     Thresholds,
     Unchecked,
     Verdict,
-    duration,
 )
+from datamodel.formatting import duration, size
 from runtime.inspection.checkup.measurements import Disk, Measurements
 from runtime.process.tls.roles import WARNING_DAYS, WARNING_SHARE
 from runtime.settings.setting import ADMIN, PROCESSES, ROUTER, STORAGE
@@ -108,7 +108,7 @@ def check_free_space(examination: Examination, limits: Thresholds) -> Iterator[V
         if percent < limits.free_min_percent:
             yield Finding(
                 name,
-                f"{percent} % of its disk is free, which is {disk.free_bytes / 1e9:.1f} GB",
+                f"{percent} % of its disk is free, which is {size(disk.free_bytes)}",
                 "Enlarge the disk, add storage nodes, or delete data.",
             )
     yield Passed(f"at least {least} % is free")

@@ -81,11 +81,3 @@ def some(names: Sequence[str], separator: str = ", ") -> str:
     """Join the first names, and count the rest."""
     rest = len(names) - NAMES_SHOWN_MAX
     return separator.join(names[:NAMES_SHOWN_MAX]) + (f" and {rest} more" if rest > 0 else "")
-
-
-def duration(seconds: float) -> str:
-    """Return a time in the largest unit of which it has at least two."""
-    for unit, size_s in (("days", 86_400), ("hours", 3600), ("minutes", 60), ("s", 1)):
-        if seconds >= 2 * size_s:
-            return f"{seconds / size_s:.0f} {unit}"
-    return f"{seconds * 1000:.{0 if seconds >= 0.01 else 1}f} ms"

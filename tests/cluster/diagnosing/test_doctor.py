@@ -157,7 +157,7 @@ def test_nothing_is_found_on_a_sound_cluster_and_then_each_of_eight_faults(
             ("store", SECOND): "its backup store is not the cluster's",
             ("round-trips", FIRST): "a round trip to",
             ("clocks", "router-1"): "ahead of the others",
-            ("certificates", "router-1"): "its endpoint certificate expires in 5 days",
+            ("certificates", "router-1"): "its endpoint certificate expires in 4 days",
             ("open-files", "router-0"): "it may open 512 files, fewer than 1024",
             ("backups", ""): "the last verified cluster backup is",
         }

@@ -35,34 +35,34 @@ def replacement(target, reason=""):
 
 def test_a_rebuild_counts_the_partitions_that_wait_and_those_that_are_done():
     assert shown() == []
-    assert shown([NEW]) == ["rebuild | n3 | 0 %, 0 bytes of 100 bytes | unknown"]
+    assert shown([NEW]) == ["rebuild | n3 | 0 %, 0 Bytes of 100 Bytes | unknown"]
     rows = [NEW, replacement(NEW)]
-    assert shown(rows, NEW, "copy", 0) == ["rebuild | n3 | 20 %, 20 bytes of 100 bytes | 40 s"]
+    assert shown(rows, NEW, "copy", 0) == ["rebuild | n3 | 20 %, 20 Bytes of 100 Bytes | 40 s"]
     assert len(shown(rows, NEW, "learner", 520)) == 1
     assert shown(rows, NEW, "learner", 521) == [
-        "rebuild | n3 | 50 %, 50 bytes of 100 bytes | unknown",
+        "rebuild | n3 | 50 %, 50 Bytes of 100 Bytes | unknown",
         "catch-up | group 1 orders on n3 | 3 %, 20 of 521 entries | 4 minutes",
     ]
     replicas = (*PARTITIONS[1].replicas[:2], ReplicaRow(8, NEW.node_id))
     rows.append(replace(PARTITIONS[1], replicas=replicas, epoch=2, version=2))
-    assert shown(rows, NEW, "copy") == ["rebuild | n3 | 70 %, 70 bytes of 100 bytes | 15 s"]
+    assert shown(rows, NEW, "copy") == ["rebuild | n3 | 70 %, 70 Bytes of 100 Bytes | 15 s"]
 
 
 def test_a_move_is_no_rebuild():
     target = replace(OLD, node_id="n4.a", name="n4")
     assert shown([target, replacement(target, "drain")], target, "copy") == [
-        "move | group 1 orders to n4 | 40 %, 20 bytes of 50 bytes | 15 s"
+        "move | group 1 orders to n4 | 40 %, 20 Bytes of 50 Bytes | 15 s"
     ]
 
 
 @pytest.mark.parametrize(
     ("kind", "total", "line"),
     [
-        ("copy", 50, "catch-up | n3 | 40 %, 20 bytes of 50 bytes | 15 s"),
-        ("copy", 10, "catch-up | n3 | 100 %, 20 bytes of 20 bytes | 1 s"),
+        ("copy", 50, "catch-up | n3 | 40 %, 20 Bytes of 50 Bytes | 15 s"),
+        ("copy", 10, "catch-up | n3 | 100 %, 20 Bytes of 20 Bytes | 1 s"),
         ("log", 2020, "catch-up | n3 | 0 %, 20 of 2,020 entries | 16 minutes"),
-        ("base_copy", 50, "backup | orders | 70 %, 70 bytes of 100 bytes | 15 s"),
-        ("scrub", 50, "scrub | group 1 orders on n3 | 40 %, 20 bytes of 50 bytes | 15 s"),
+        ("base_copy", 50, "backup | orders | 70 %, 70 Bytes of 100 Bytes | 15 s"),
+        ("scrub", 50, "scrub | group 1 orders on n3 | 40 %, 20 Bytes of 50 Bytes | 15 s"),
     ],
 )
 def test_a_nodes_work_has_the_speed_that_the_node_measures(kind, total, line):
@@ -73,8 +73,8 @@ def test_a_nodes_work_has_the_speed_that_the_node_measures(kind, total, line):
     ("kind", "line"),
     [
         ("create_index", "backfill | orders | 20 %, 2 of 10 items | 40 s"),
-        ("restore_table", "restore | orders | 25 %, 100 bytes of 400 bytes | 30 s"),
-        ("import_table", "import | orders | 25 %, 100 bytes of 400 bytes | 30 s"),
+        ("restore_table", "restore | orders | 25 %, 100 Bytes of 400 Bytes | 30 s"),
+        ("import_table", "import | orders | 25 %, 100 Bytes of 400 Bytes | 30 s"),
     ],
 )
 def test_a_job_has_the_speed_since_it_began(kind, line):

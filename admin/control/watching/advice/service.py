@@ -16,7 +16,7 @@ from admin.control.watching.advice.tables import TableReader
 from datamodel.advice.commands import Commands
 from datamodel.advice.costs import LEFT_OUT, table_costs
 from datamodel.advice.coverage import Coverage, coverage, searched
-from datamodel.advice.findings import Finding, counted
+from datamodel.advice.findings import Finding
 from datamodel.advice.hot_keys import hot_partition_keys
 from datamodel.advice.nodes import node_findings
 from datamodel.advice.prices import BadPrices, PriceList, read_prices, shipped_text
@@ -27,6 +27,7 @@ from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.listings import page_of
 from datamodel.metrics.series import CLUSTER, DAY_S, DYNAMODB, MINUTE_S, Series, minute_of
+from datamodel.plurals import counted
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.stretch import StretchConnection

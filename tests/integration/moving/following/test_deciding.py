@@ -118,7 +118,7 @@ def test_the_plan_has_the_prices_of_a_tebibyte():
     table, prices = {"ItemCount": 1 << 30, "TableSizeBytes": 1 << 40}, read_prices(shipped_text())
     work = plans.Work(table, "scan", 1 << 30, 100, True, is_from_aws=True, is_to_aws=False)
     text = "\n".join(plans.plan_lines(work, Options(read_units=10_000), prices))
-    assert "(1,024.0 GB) at up to 10,000 read units a second, which takes 7.5 h or more" in text
+    assert "(1.0 TiB) at up to 10,000 read units a second, which takes 7 hours or more" in text
     assert "$33.55 for the scan\n  $92.16 (unsure price) for the load's traffic" in text
     assert "$51.84 (unsure price) a month for reading an idle stream" in text
     back = work._replace(is_from_aws=False, is_to_aws=True)
@@ -139,9 +139,9 @@ def test_a_log_gets_a_line_when_something_changes_and_every_ten_seconds():
         display.show({"t": progress}, second)
     assert out.getvalue().splitlines() == [
         "t: loading, 0 of about 5,000 items, 0 a second, not ready",
-        "t: following, 1,000 changes, 0 a second, lag 0.7 s, not ready",
-        "t: following, 2,000 changes, 1,000 a second, lag 0.7 s, ready for the switch",
-        "t: following, 12,000 changes, 1,000 a second, lag 0.7 s, ready for the switch",
+        "t: following, 1,000 changes, 0 a second, lag 700 ms, not ready",
+        "t: following, 2,000 changes, 1,000 a second, lag 700 ms, ready for the switch",
+        "t: following, 12,000 changes, 1,000 a second, lag 700 ms, ready for the switch",
     ]
 
 
