@@ -1,6 +1,6 @@
 """The addresses of AWS's services in each of its partitions.
 
-They serve to recognise AWS, and to reach it where botocore is not installed. A test holds them to botocore's.
+They serve to recognise AWS, and to reach it without loading botocore. A test holds them to botocore's.
 """
 
 import re

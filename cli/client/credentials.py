@@ -8,7 +8,7 @@ A side takes the first of these:
 4. `AWS_PROFILE`, `AWS_DEFAULT_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
 5. for an address that is not AWS's, the key `test`: emulators want a signature, and take any.
 
-Variables and the plain keys of the credentials file are read here. All else needs botocore (`sdk_chain.py`). For
+Variables and plain keys are read here, since botocore is slow to import; all else is its job (`sdk_chain.py`). For
 another address than AWS's, only a flag starts the SDK's chain, so that an emulator never waits for a sign-on or for
 a metadata address. Failures are `StoreRefused`, as for the keys of S3, whose readers this module shares.
 """
@@ -19,7 +19,6 @@ import os
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -39,7 +38,6 @@ from runtime.objects.store import StoreRefused
 
 RENEWAL_S: Final = 5.0
 """The least time between two searches for a new key. All threads fail at once, and a search may run a program."""
-INSTALL: Final = "install the extra quorate[aws], or: python -m pip install botocore"
 _OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
 """The settings of a profile that win over its plain key in the SDK's chain."""
 HOST_SETTINGS: Final = (
@@ -131,15 +129,10 @@ class Profiles:
         Raises `StoreRefused` if there are such settings and botocore cannot read them.
         """
         settings = self._settings(profile or self._usual)
-        names = [
-            name
-            for name in HOST_SETTINGS
-            if name in settings or f"AWS_{name.upper()}" in self._given
-        ]
-        if not names:
+        if not any(
+            name in settings or f"AWS_{name.upper()}" in self._given for name in HOST_SETTINGS
+        ):
             return "", ""
-        if find_spec("botocore") is None:
-            raise StoreRefused(f"the setting {names[0]} needs the AWS SDK: {INSTALL}")
         from cli.client.sdk_chain import SdkChain
 
         chain = SdkChain(
@@ -211,9 +204,9 @@ class Profiles:
     def _of_sdk(self, profile: str | None, region: str, *, is_aws: bool) -> Credentials | None:
         """Return what the SDK's chain gives, or None if the profile's plain key is to be used."""
         name = profile or self._usual
-        settings, has_sdk = self._settings(name), find_spec("botocore") is not None
+        settings = self._settings(name)
         is_pod = profile is None and "AWS_WEB_IDENTITY_TOKEN_FILE" in self._given
-        if not (has_sdk and (is_pod or any(each in settings for each in _OF_THE_SDK))):
+        if not (is_pod or any(each in settings for each in _OF_THE_SDK)):
             try:
                 key_of_profile(self._keys_file, name)
             except StoreRefused as error:
@@ -225,9 +218,6 @@ class Profiles:
                     ) from None
             else:
                 return None
-        if not has_sdk:
-            what = f"the profile {name}" if settings else "the role of a machine or a pod"
-            raise StoreRefused(f"{what} needs the AWS SDK: {INSTALL}")
         from cli.client.sdk_chain import SdkChain
 
         files = (self._keys_file, self._config_file)

@@ -13,8 +13,7 @@ ON_DEMAND_WRITE_UNITS: Final = 1000
 """The default pace for a table without a limit: what one partition of DynamoDB serves."""
 KEYS_EPILOG: Final = (
     "A side's key is that of its profile; else QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and"
-    " _SESSION_TOKEN (TO for the target); else AWS's usual variables or default profile. Single sign-on and roles"
-    " need the extra quorate[aws]."
+    " _SESSION_TOKEN (TO for the target); else AWS's usual variables or default profile."
 )
 
 

@@ -1,7 +1,7 @@
 """Keys from the AWS SDK's chain: single sign-on, roles, web identity, processes, containers and instances.
 
-This is the only module of the commands that imports botocore, which the extra `aws` installs. botocore gets the key
-and renews it before it expires, and it chooses AWS's hosts. The requests themselves stay with `endpoints.py`.
+This is the only module of the commands that imports botocore, so it is loaded only when needed. botocore gets the
+key and renews it before it expires, and it chooses AWS's hosts. The requests themselves stay with `endpoints.py`.
 """
 
 import re

@@ -18,7 +18,6 @@ import certifi
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client import credentials
 from cli.client.choosing import announce_writes, endpoint_of
 from cli.client.credentials import Profiles, key_for_exports
 from cli.client.sdk_chain import SdkChain
@@ -119,7 +118,7 @@ def aws():
 
 @pytest.fixture
 def without_sdk(monkeypatch):
-    monkeypatch.setattr(credentials, "find_spec", lambda _name: None)
+    """Fail if the SDK is loaded, which would slow the start."""
     monkeypatch.setitem(sys.modules, "cli.client.sdk_chain", None)
 
 
@@ -163,7 +162,7 @@ def opened(profile=None, region=None):
 @pytest.mark.usefixtures("without_sdk")
 def test_plain_keys_are_taken_in_their_order_without_the_sdk(aws, home, monkeypatch):
     assert signer(aws, client_of(aws, is_aws=False)) == "test"
-    write_keys(home, default="AKIADEFAULT", usual="AKIAUSUAL", plain="AKIAPLAIN", role="AKIAROLE")
+    write_keys(home, default="AKIADEFAULT", usual="AKIAUSUAL", plain="AKIAPLAIN")
     assert signer(aws, client_of(aws)) == "AKIADEFAULT"
     monkeypatch.setenv("AWS_PROFILE", "usual")
     assert signer(aws, client_of(aws)) == signer(aws, client_of(aws, is_aws=False)) == "AKIAUSUAL"
@@ -172,14 +171,6 @@ def test_plain_keys_are_taken_in_their_order_without_the_sdk(aws, home, monkeypa
     assert signer(aws, client_of(aws, side="to")) == "AKIABOTH"
     assert signer(aws, client_of(aws)) == "AKIAFROM"
     assert signer(aws, client_of(aws, "plain")) == "AKIAPLAIN"
-    assert signer(aws, client_of(aws, "role")) == "AKIAROLE"
-
-
-@pytest.mark.usefixtures("without_sdk")
-@pytest.mark.parametrize("profile", ["role", "signed-on", None])
-def test_what_needs_the_sdk_says_how_to_install_it(profile):
-    with pytest.raises(CommandFailed, match=r"needs the AWS SDK: install the extra quorate\[aws\]"):
-        opened(profile, "eu-west-1")
 
 
 def test_an_emulator_starts_no_chain_unless_its_flag_names_a_profile(aws, issuer, monkeypatch):
@@ -197,6 +188,11 @@ def test_the_region_is_the_flags_the_variables_or_the_profiles(home, monkeypatch
     monkeypatch.setenv("AWS_REGION", "eu-west-2")
     assert opened("plain").region == "eu-west-2"
     assert opened("plain", "eu-west-3").region == "eu-west-3"
+
+
+def test_a_role_wins_over_the_plain_key_of_its_profile(aws, home):
+    write_keys(home, plain="AKIAPLAIN", role="AKIAROLE")
+    assert signer(aws, client_of(aws, "role")) == "ASIA1"
 
 
 def test_a_role_is_assumed_and_renewed_before_and_after_it_expires(aws, issuer, monkeypatch):
@@ -395,13 +391,6 @@ def test_the_sdk_chooses_the_hosts_of_aws(home, monkeypatch, variables, config, 
         monkeypatch.setenv(name, text)
     endpoint = opened("plain", "us-east-2")
     assert [endpoint.url, endpoint.streams().url] == [f"https://{host}" for host in hosts]
-
-
-@pytest.mark.usefixtures("without_sdk")
-def test_a_choice_of_hosts_is_refused_without_the_sdk(monkeypatch):
-    monkeypatch.setenv("AWS_USE_FIPS_ENDPOINT", "true")
-    with pytest.raises(CommandFailed, match="use_fips_endpoint needs the AWS SDK"):
-        opened("plain", "us-east-2")
 
 
 def test_the_authority_of_requests_counts_unless_aws_has_its_own(aws, home, monkeypatch):
