@@ -5,7 +5,7 @@ import gc
 import importlib
 from collections.abc import Mapping, Sequence
 
-from cli.base.encodings import escape_output, leave_ascii_locale
+from cli.base.encodings import escape_output
 from cli.processes import MODULES, run_process
 from runtime.process.privacy import start_privately
 
@@ -23,7 +23,6 @@ def main(
         version: What `--version` shows; by default that of the installed distribution.
     """
     start_privately()
-    leave_ascii_locale()
     escape_output()
     # An interpreter that ends looks for garbage among all objects several times, but skips frozen ones.
     atexit.register(gc.freeze)

@@ -1,22 +1,12 @@
-"""Lets commands read and print any key, whatever the locale."""
+"""Lets commands print any key, whatever the locale. In the C locale, Python itself uses UTF-8."""
 
 import codecs
 import io
 import json
-import os
 import sys
 from typing import Final
 
 _ESCAPE: Final = "quorate-escape"
-
-
-def leave_ascii_locale() -> None:
-    """Start this process anew in Python's UTF-8 mode if its locale is ASCII.
-
-    Arguments, variables and the names of files are decoded by a setting that cannot change after the start.
-    """
-    if sys.getfilesystemencoding() == "ascii" and "utf8" not in sys._xoptions:
-        os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 
 def escape_output() -> None:

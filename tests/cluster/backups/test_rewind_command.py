@@ -456,7 +456,6 @@ def test_a_key_is_rewound_in_an_ascii_locale(table):
         "AWS_SECRET_ACCESS_KEY": enforcing.ROOT_KEY.secret_key,
         "HOME": str(table.folder),
         "LC_ALL": "C",
-        "PYTHONUTF8": "0",
     }
     ran = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, check=False)
     assert (ran.returncode, table.texts()) == (0, {"é": "old"}), ran

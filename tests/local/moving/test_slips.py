@@ -334,7 +334,7 @@ def test_any_key_can_be_typed_and_printed_in_an_ascii_locale(sides, encoding):
     command = [sys.executable, "-m", "quorate", "items", "delete", "orders", "--job=j"]
     command += [f"--endpoint-url={sides.new.endpoint}", "--filter-expression=pk = :k"]
     command += [f'--expression-attribute-values={{":k": "{name}"}}']
-    locale = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONIOENCODING": encoding}
+    locale = {"LC_ALL": "C", "PYTHONIOENCODING": encoding}
     ran = subprocess.run(
         command, cwd=ROOT, env=os.environ | locale, capture_output=True, check=False
     )
