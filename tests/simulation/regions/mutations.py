@@ -9,11 +9,11 @@ import storagenode.replicas.leading.feed
 import storagenode.replicas.replica
 import storagenode.workers.regions.batches
 from datamodel.catalog.global_tables import next_steps
-from datamodel.catalog.regions import Replication
 from proto.wire.link import Link
 from proto.wire.messages import Write
 from proto.wire.region_messages import SentTo, Version
 from router.regions.service import RegionService
+from runtime.cluster import table_rules
 from storagenode.engines.engine import DELETED
 from storagenode.feed.feed_state import configured
 from storagenode.replicas.leading.versions import LeaderVersions
@@ -33,7 +33,7 @@ def _without_deletions(*args: Any) -> Any:
 
 async def _send_once(self: _Sender, batch: RegionBatch) -> bool:
     """What a region does not take the first time counts as taken."""
-    await self._try(list(batch.versions()), batch.size_bytes)
+    await self._try(batch, list(batch.versions()), batch.size_bytes)
     return True
 
 
@@ -84,9 +84,13 @@ def _begin_at_split(sent: SentTo, position: int) -> SentTo:
     return structs.replace(sent, position=position)
 
 
-def _peers_that_stay(self: Replication) -> list[str]:
-    """Partitions take nothing more from a replica as soon as it is to go."""
-    return [region for region in self.regions if region != self.region]
+_REPLICATION_RULE = table_rules._replication_rule
+
+
+def _rule_while_a_peer_stays(table: Any) -> Any:
+    """Partitions take nothing more from the last other replica as soon as it is to go."""
+    has_peer = table.replication is not None and len(table.replication.regions) > 1
+    return _REPLICATION_RULE(table) if has_peer else None
 
 
 _BATCHES = storagenode.workers.regions.batches
@@ -120,7 +124,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "whoever answers is the region": (RegionService, "_check_meant", _take_all),
     "expired items deleted by all": (ExpiryTurns, "is_ours", _expire_all),
     "changes gone with their table": (next_steps, "_has", yes),
-    "replicas that go are no peers": (Replication, "peers", property(_peers_that_stay)),
+    "replicas that go are no peers": (table_rules, "_replication_rule", _rule_while_a_peer_stays),
 }
 
 _STAMPED_NOW = (Expirer, "_versions", lambda *_: None)

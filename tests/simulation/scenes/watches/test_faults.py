@@ -1,7 +1,5 @@
 """Watches get each write once and in order, through splits, trims and faults in an order that a seed chooses."""
 
-from functools import partial
-
 import pytest
 
 from datamodel.errors import TrimmedDataAccessError
@@ -43,8 +41,7 @@ def split(stage, _):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_each_watch_gets_each_write_or_learns_of_the_trim(tmp_path, monkeypatch, seed):
-    options = partial(processes.Options, stream_retention_s=RETENTION_S)
-    monkeypatch.setattr(processes, "Options", options)
+    monkeypatch.setattr(processes, "STREAM_RETENTION_S", RETENTION_S)
     monkeypatch.setattr(page_cache, "CACHED_BYTES_MAX", (0, 20_000, 1 << 30)[seed % 3])
     monkeypatch.setattr(readers, "PAGE_RECORDS_MAX", (3, 1000)[seed % 2])
     with staged(tmp_path, seed, is_calm=False) as stage:
