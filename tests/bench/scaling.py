@@ -28,7 +28,7 @@ from tests.bench import failover
 from tests.bench.compare import measure
 from tests.bench.sizes import bulk_load
 from tests.bench.systems import TRANSACTED_KEYS, UNDIVIDED, Etcd, Quorate, System
-from tests.upgrade.releases import OLDEST, check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 
 NOW = "now"
 ETCD = Etcd.name
@@ -280,7 +280,7 @@ def _parser() -> argparse.ArgumentParser:
     modes = parser.add_subparsers(required=True)
     of_requests, of_load = modes.add_parser("requests"), modes.add_parser("load")
     for mode in (of_requests, of_load):
-        mode.add_argument("--before", default=OLDEST, help="the older commit; empty: none")
+        mode.add_argument("--before", default=PREVIOUS, help="the older commit; empty: none")
         mode.add_argument(
             "--text-bytes", type=int, default=40, help="of each of an item's two texts"
         )

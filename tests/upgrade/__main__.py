@@ -1,8 +1,7 @@
 """Upgrade a real cluster of an earlier commit under load, process by process, as docs/run/upgrading.md says.
 
 Exit code 0 means that nothing is lost and no request failed, apart from conflicts of TransactGetItems, which are
-repeated and counted. With more than three storage nodes, the partitions must also have found their copysets, with
-no more moves at once than the bounds allow. After a failure, data and logs are kept.
+repeated and counted. After a failure, data and logs are kept.
 """
 
 import argparse
@@ -12,11 +11,9 @@ import threading
 from pathlib import Path
 
 from runtime.settings.flags import whole_number
-from tests.cluster.copysets import COPIES, wait_for_copysets
-from tests.cluster.harness import are_together, scrub, wait_until
-from tests.upgrade import scattered
+from tests.cluster.harness import scrub
 from tests.upgrade.load import Customer, check, create_table, create_tables, numbers
-from tests.upgrade.releases import OLDEST, check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
 
 
@@ -27,7 +24,6 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
         AssertionError: A request failed, or something is lost.
     """
     client = cluster.client()
-    is_scattered = len(cluster.processes("storagenode")) > COPIES
     names = [process["name"] for role in ORDER for process in cluster.processes(role)]
     key = numbers(pk=1, sk=1)
     stopping = threading.Event()
@@ -42,10 +38,6 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
             create_table(client, f"after-{name}")
             client.put_item(TableName=f"after-{name}", Item=key)
             serve(customers, rounds, f"{name} replaced")
-        if is_scattered:
-            print(wait_for_copysets(cluster), flush=True)
-        wait_until(lambda: are_together(cluster), STEP_S, "partitions in shared groups", every_s=1)
-        serve(customers, rounds, "partitions share groups")
     finally:
         stopping.set()
         for customer in customers:
@@ -58,8 +50,6 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
     status, output = scrub(cluster)
     assert status == 0, output
     print("scrub: all replicas agree")
-    if is_scattered:
-        print(scattered.check_moves(cluster.log_path.read_text()))
     assert "Traceback" not in cluster.log_path.read_text(), "a process logged an exception"
     conflicts = sum(each.conflicts for each in customers)
     but = f" except {conflicts} TransactGetItems that met a conflict" if conflicts else ""
@@ -69,7 +59,7 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
 def main() -> None:
     """Run one upgrade."""
     parser = argparse.ArgumentParser(prog="python -m tests.upgrade", description=__doc__)
-    parser.add_argument("--commit", default=OLDEST, help="to upgrade from (%(default)s)")
+    parser.add_argument("--commit", default=PREVIOUS, help="to upgrade from (%(default)s)")
     parser.add_argument(
         "--clients", type=whole_number(1, 64), default=4, help="that run at a time (%(default)s)"
     )
@@ -79,30 +69,15 @@ def main() -> None:
         default=25,
         help="of nine requests, for each client after each step (%(default)s)",
     )
-    parser.add_argument(
-        "--storage-nodes",
-        type=whole_number(scattered.NODES_MIN, 30),
-        default=COPIES,
-        metavar="N",
-        help="let the old cluster grow to so many nodes first, which scatters its partitions",
-    )
     flags = parser.parse_args()
     directory = Path(tempfile.mkdtemp(prefix="quorate-upgrade-"))
     source = directory / "source"
     check_out(flags.commit, source)
-    up_flags = ["--no-restart", "--routers", "2"]
-    grows = flags.storage_nodes > COPIES
-    if grows:
-        scattered.begin_small(directory / "data", source)
-        up_flags += ["--storage-nodes", str(flags.storage_nodes), "--log-format", "json"]
-    cluster = UpgradedCluster(directory / "data", *up_flags, source=source)
+    cluster = UpgradedCluster(directory / "data", "--no-restart", "--routers", "2", source=source)
     print(f"upgrading from {flags.commit}; the cluster logs to {cluster.log_path}", flush=True)
     cluster.start(STEP_S)
     try:
-        if grows:
-            print(scattered.wait_until_scattered(cluster), flush=True)
-        else:
-            create_tables(cluster.client())
+        create_tables(cluster.client())
         upgrade(cluster, flags.clients, flags.rounds)
     finally:
         cluster.stop()

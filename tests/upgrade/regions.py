@@ -14,7 +14,6 @@ from tests.cluster.harness import wait_until
 from tests.cluster.regions import ONE_NODE, quorate
 from tests.upgrade.rolling import STEP_S, UpgradedCluster
 
-PREVIOUS_RELEASE = "f4a6a62e"
 A, B, C = "us-east-1", "eu-west-1", "ap-south-1"
 
 

@@ -7,10 +7,8 @@ from pathlib import Path
 
 from tests.cluster.harness import ROOT
 
-OLDEST = "b06e3d6"
-"""The oldest commit whose processes run beside today's."""
-PREVIOUS = "128a0072"
-"""The release from which `.ci/run` upgrades a cluster."""
+PREVIOUS = "f4a6a62e"
+"""The previous release: the only one whose processes run beside today's."""
 
 
 def python_of(source: Path) -> str:

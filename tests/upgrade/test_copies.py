@@ -27,7 +27,7 @@ ITEMS, ITEM_BYTES = 600, 10_000
 SLOW = ("--snapshot-rate", str(512 << 10))
 MID_COPY_BYTES = ITEMS * ITEM_BYTES // 4
 OUTAGE_BYTES, LARGE_ITEM_BYTES = 200 << 20, 400_000
-"""An outage misses more than the 128 MiB of log that releases up to 0.17.6 keep for it."""
+"""An outage misses more than the 128 MiB of log that a node keeps when it holds none for absent members."""
 
 
 class MixedCluster(UpgradedCluster):
@@ -145,7 +145,7 @@ def upgrade_with_copies(cluster, writer):
     steps.compare(first, "old sender, new receiver with stale data, killed in mid-copy")
 
     cluster.replace(second)
-    # Admins come before their turn, so that an old node is given a joint configuration.
+    # Admins come before their turn, so that today's admin also heals an old node.
     for admin in cluster.processes("admin"):
         cluster.replace(admin["name"])
     steps.lose_disk(third)
@@ -160,7 +160,8 @@ def upgrade_with_copies(cluster, writer):
 @pytest.mark.timeout(1200)
 def test_copies_between_releases_end_with_equal_replicas(tmp_path):
     check_out(PREVIOUS, source := tmp_path / "source")
-    cluster = MixedCluster(tmp_path / "data", "--no-restart", "--routers", "2", source=source)
+    flags = "--no-restart", "--routers=2", "--held-log-percent=0"
+    cluster = MixedCluster(tmp_path / "data", *flags, source=source)
     cluster.start(STEP_S)
     try:
         writer = Writer(cluster)

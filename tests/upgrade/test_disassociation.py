@@ -8,8 +8,7 @@ import pytest
 
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, quorate
-from tests.upgrade.regions import PREVIOUS_RELEASE
-from tests.upgrade.releases import check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 
 TABLE = {"TableName": "songs"}
 ITEM = {"artist": {"S": "Nina Simone"}}
@@ -28,7 +27,7 @@ def shown(client):
 
 @pytest.mark.parametrize("added", [HERE, THERE], ids=["by the new release", "by the old one"])
 def test_both_tables_stay(tmp_path, added):
-    check_out(PREVIOUS_RELEASE, tmp_path / "old")
+    check_out(PREVIOUS, tmp_path / "old")
     clusters = {
         name: LocalCluster(tmp_path / name, "--region", name, *ONE_NODE, source=source)
         for name, source in ((HERE, tmp_path / "old"), (THERE, ROOT))

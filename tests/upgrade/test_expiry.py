@@ -8,12 +8,11 @@ from tests.cluster.api.test_renewals_in_two_regions import (
     sharing_sessions,
 )
 from tests.cluster.harness import wait_until
-from tests.upgrade.regions import PREVIOUS_RELEASE
-from tests.upgrade.releases import check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 
 
 def test_regions_of_both_releases_end_alike(tmp_path):
-    check_out(PREVIOUS_RELEASE, tmp_path / "old")
+    check_out(PREVIOUS, tmp_path / "old")
     with sharing_sessions(tmp_path, tmp_path / "old") as (new, old):
 
         def await_both(expected):

@@ -6,19 +6,11 @@ import sys
 import pytest
 
 from tests.cluster.harness import ROOT
-from tests.upgrade.releases import PREVIOUS
 
 
 @pytest.mark.timeout(900)
 def test_a_rolling_upgrade_loses_nothing():
-    command = [
-        sys.executable,
-        "-m",
-        "tests.upgrade",
-        f"--commit={PREVIOUS}",
-        "--clients=2",
-        "--rounds=5",
-    ]
+    command = [sys.executable, "-m", "tests.upgrade", "--clients=2", "--rounds=5"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "upgrade: nothing is lost" in done.stdout

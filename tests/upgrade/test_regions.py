@@ -10,7 +10,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.cluster.harness import ROOT
 from tests.upgrade.regions import (
-    PREVIOUS_RELEASE,
     A,
     B,
     C,
@@ -23,7 +22,7 @@ from tests.upgrade.regions import (
     live,
     until,
 )
-from tests.upgrade.releases import check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER
 
 pytestmark = pytest.mark.timeout(1200)
@@ -36,7 +35,7 @@ MANY = {f"item {n}": n for n in range(3000)}
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     source = tmp_path_factory.mktemp("release") / "old"
-    check_out(PREVIOUS_RELEASE, source)
+    check_out(PREVIOUS, source)
     return source
 
 

@@ -6,7 +6,7 @@ from runtime.process.key_files import read_access_key
 from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.cluster.switching_on import FLAGS, ITEM, STRANGER, TABLE, Operator
-from tests.upgrade.releases import check_out
+from tests.damage.old_data import unpack
 
 LAST_OPEN_RELEASE = "b06e3d6"
 
@@ -18,18 +18,12 @@ def _no_metadata_service(monkeypatch):
 
 @pytest.mark.timeout(900)
 def test_old_data_stays_open_until_rolling_restarts_close_it(tmp_path, monkeypatch, request):
-    check_out(LAST_OPEN_RELEASE, tmp_path / "old")
-    old = LocalCluster(tmp_path / "data", source=tmp_path / "old")
-    request.addfinalizer(old.stop)
-    old.start(180)
-    Operator(old).create_table()
-    assert "healthy" in Operator(old).run("status", key=STRANGER)
-    old.stop()
-
+    unpack(LAST_OPEN_RELEASE, tmp_path / "data")
     cluster = LocalCluster(tmp_path / "data", *FLAGS, "--no-restart")
     request.addfinalizer(cluster.stop)
     cluster.start(180)
     operator = Operator(cluster)
+    operator.create_table()
     operator.check_open()
     operator.create_app()
 

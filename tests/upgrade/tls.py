@@ -28,7 +28,7 @@ from runtime.time_bounds import STOP_S
 from tests.cluster.harness import data_directory, http_get, is_whole, node_id, scrub, wait_until
 from tests.cluster.operators import quorate
 from tests.upgrade.load import Customer, check, create_table, create_tables
-from tests.upgrade.releases import OLDEST, check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
 
 CLIENTS = 2
@@ -178,7 +178,7 @@ def _rotate(cluster: ChangingCluster, customers: list[Customer]) -> None:
 def main() -> None:
     """Run it once."""
     parser = argparse.ArgumentParser(prog="python -m tests.upgrade.tls", description=__doc__)
-    parser.add_argument("--commit", default=OLDEST, help="to begin with (%(default)s)")
+    parser.add_argument("--commit", default=PREVIOUS, help="to begin with (%(default)s)")
     commit = parser.parse_args().commit
     directory = Path(tempfile.mkdtemp(prefix="quorate-tls-"))
     source = directory / "source"
