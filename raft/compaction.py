@@ -12,7 +12,7 @@ from raft.group import Settings
 from raft.held_format import BLOCKS_MAX, Block
 from raft.held_log import HeldLog
 from raft.journal import ENTRY_OVERHEAD_BYTES, Checkpoint, GroupJournal
-from raft.wire import NO_LIMIT
+from raft.wire import COMMAND, NO_LIMIT, TERM
 
 
 class CompactionHost(Protocol):
@@ -63,7 +63,7 @@ class Compaction:
         chain, settings = self.chain, self._host.settings
         journal = chain.journal
         self.release()
-        first = chain.files[-1].last_index if chain.files else journal[0][1]
+        first = chain.files[-1].last_index if chain.files else journal.first_index
         if chain.writing is None:
             needed, required = self._needed_index, chain.required_index
             wanted = journal.keep_from(
@@ -83,7 +83,7 @@ class Compaction:
         held, journal = self._host.held, self.chain.journal
         if not (held.room.bytes_max or self.chain.files or is_required):
             return False
-        offset, term = journal[0][1] - 1, journal.term_at(start)
+        offset, term = journal.first_index - 1, journal.term_at(start)
         blocks: list[Block] = []
         size = block_end = 0
         for entry in journal[start - offset : end - offset]:
@@ -93,8 +93,8 @@ class Compaction:
                 blocks.append(Block(term, []))
                 block_end = size + self._host.settings.log_block_bytes
             blocks[-1].entries.append(entry)
-            size += len(entry[0]) + ENTRY_OVERHEAD_BYTES
-            term = entry[2]
+            size += len(entry[COMMAND]) + ENTRY_OVERHEAD_BYTES
+            term = entry[TERM]
         return held.extend(self.chain, blocks, size, self._written, is_required=is_required)
 
     def _written(self) -> None:

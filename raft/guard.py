@@ -40,6 +40,7 @@ from raft.wire import (
     ACK_RECEIVED,
     ACK_RESET,
     ACK_SUCCESS,
+    INDEX,
     Ack,
     Append,
     CommitRequest,
@@ -244,23 +245,23 @@ class Guard(Leading):
             return
         verified = previous + len(entries)
         journal = self.journal
-        first, last = journal[0][1], journal[-1][1]
+        first, last = journal.first_index, journal.last_index
         if previous < first:
             # Below our base everything is committed, hence equal.
             # Probe: an append begins below what the follower has compacted.
-            entries = [entry for entry in entries if entry[1] > first]
-            previous, previous_term = first, journal[0][2]
+            entries = [entry for entry in entries if entry[INDEX] > first]
+            previous, previous_term = first, journal.term_at(first)
             verified = max(verified, first)
-        if previous > last or journal[previous - first][2] != previous_term:
+        if previous > last or journal.term_at(previous) != previous_term:
             self._refuse(m, previous, last)
             return
-        fresh = self.without_known(entries, first, last)
+        fresh = self.without_known(entries, last)
         commit = self.clamped(m.commit, verified)
         if not fresh:
             self._deliver_bare(source, m.term, commit)
             self.acknowledge(source, verified + 1, ACK_SUCCESS)
         else:
-            start = fresh[0][1]
+            start = fresh[0][INDEX]
             if start <= last:
                 # Probe: a new leader overwrites a follower's uncommitted entries.
                 self.check_conflict(start)
@@ -272,7 +273,7 @@ class Guard(Leading):
                     "commit_index": commit,
                     "entries": fresh,
                     "prevLogIdx": start - 1,
-                    "prevLogTerm": journal[start - 1 - first][2],
+                    "prevLogTerm": journal.term_at(start - 1),
                 },
             )
         if self.core.commit_index > self.core.applied_index:
@@ -319,12 +320,12 @@ class Guard(Leading):
         """The commit index that a message which verified the log up to `verified` may set (rule 5)."""
         return commit if commit < verified else verified
 
-    def without_known(self, entries: list[Entry], first: int, last: int) -> list[Entry]:
+    def without_known(self, entries: list[Entry], last: int) -> list[Entry]:
         """Return `entries` without the leading ones that the log already has with the same term (rule 4)."""
         journal = self.journal
         known = 0
-        for entry in entries:
-            if entry[1] > last or journal[entry[1] - first][2] != entry[2]:
+        for _, index, term in entries:
+            if index > last or journal.term_at(index) != term:
                 break
             known += 1
         return entries[known:] if known else entries
@@ -374,7 +375,7 @@ class Guard(Leading):
         """
         journal = self.journal
         return index <= self.core.commit_index or (
-            index <= journal[-1][1] and journal.term_at(index) == term
+            index <= journal.last_index and journal.term_at(index) == term
         )
 
     def snapshot_installed(self, index: int) -> None:

@@ -21,7 +21,7 @@ import msgspec
 from zlib_ng.zlib_ng import crc32
 
 from raft.group import HeldStorage, LogCipher
-from raft.wire import Entry
+from raft.wire import INDEX, TERM, Entry
 
 MAGIC = b"quorhld1"
 SUFFIX = ".held"
@@ -82,7 +82,7 @@ def write_file(
     def parts() -> Iterator[bytes]:
         rows, offset = b"", 0
         for block in blocks:
-            last = block.entries[-1][1]
+            last = block.entries[-1][INDEX]
             plain = msgspec.msgpack.encode(block)
             data = plain if cipher is None else cipher.encrypt_block(plain, _place(file, last))
             rows += _ROW.pack(last, offset, len(data), crc32(data), data is not plain)
@@ -103,10 +103,10 @@ def read_after(storage: HeldStorage, cipher: LogCipher | None, file: HeldFile, i
     """Return the entries after `index`, to the end of their block. Raises `DamagedFile` or `OSError`."""
     row = next(row for row in _read_rows(storage, file) if row.last_index > index)
     block = _read_block(storage, cipher, file, row)
-    skipped = index + 1 - block.entries[0][1]
+    skipped = index + 1 - block.entries[0][INDEX]
     if skipped < 0:
         raise DamagedFile(f"no block has entry {index + 1}")
-    return Block(block.entries[skipped - 1][2], block.entries[skipped:]) if skipped else block
+    return Block(block.entries[skipped - 1][TERM], block.entries[skipped:]) if skipped else block
 
 
 def _read_rows(storage: HeldStorage, file: HeldFile) -> list[_Row]:

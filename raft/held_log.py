@@ -22,7 +22,7 @@ from raft import held_format
 from raft.group import HeldStorage, LogCipher
 from raft.held_format import Block, HeldFile
 from raft.journal import GroupJournal
-from raft.wire import NO_LIMIT
+from raft.wire import INDEX, NO_LIMIT, TERM
 
 log = logging.getLogger(__name__)
 
@@ -84,11 +84,14 @@ class Chain:
         return bisect_right(self.files, self.required_index, key=_LAST_INDEX)
 
     @property
-    def base(self) -> tuple[int, int]:
-        """Index and term of the entry after which all others can be read, from the files or the journal."""
-        if self.files:
-            return self.files[0].previous_index, self.files[0].previous_term
-        return self.journal[0][1:]
+    def base_index(self) -> int:
+        """The index of the entry after which all others can be read, from the files or the journal."""
+        return self.files[0].previous_index if self.files else self.journal.first_index
+
+    @property
+    def base_term(self) -> int:
+        """The term of the entry at `base_index`."""
+        return self.files[0].previous_term if self.files else self.journal[0][TERM]
 
 
 class HeldLog:
@@ -191,14 +194,14 @@ class HeldLog:
         if self._storage is None:
             return False
         journal, (_, last, last_term) = chain.journal, blocks[-1].entries[-1]
-        previous = blocks[0].entries[0][1] - 1, blocks[0].previous_term
+        previous, previous_term = blocks[0].entries[0][INDEX] - 1, blocks[0].previous_term
         assert chain.writing is None
-        assert not chain.files or chain.files[-1].last_index == previous[0]
+        assert not chain.files or chain.files[-1].last_index == previous
         if not self.make_room(size_bytes) and not is_required:
             self._give_up(chain, len(chain.files), "there is no room")
             return False
         chain.writing = file = HeldFile(
-            journal.group, journal.replica_id, *previous, last, last_term
+            journal.group, journal.replica_id, previous, previous_term, last, last_term
         )
         self._set_size(file, size_bytes)
 
@@ -287,7 +290,7 @@ class HeldLog:
     def give_up(self, reason: str = "it was asked for") -> None:
         """Hold none of the entries that exist now. Required ones go as soon as they no longer are."""
         for chain in self._chains.values():
-            self._give_up_to(chain, chain.journal[-1][1], reason)
+            self._give_up_to(chain, chain.journal.last_index, reason)
 
     def renew(self, on_end: Callable[[bool], None]) -> None:
         """Write each file again under the newest key, one at a time, so that other work gets in between.

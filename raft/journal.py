@@ -12,7 +12,7 @@ from typing import Protocol
 
 from raft.group import Configuration, LogIndex, ReplicaId, Term
 from raft.membership import COMMAND_CONFIGURATION, SENTINEL_COMMAND
-from raft.wire import Entry
+from raft.wire import COMMAND, INDEX, TERM, Entry
 
 # Approximate size of an entry without its command, both in memory and on disk.
 ENTRY_OVERHEAD_BYTES = 96
@@ -63,7 +63,13 @@ class JournalRecords(Protocol):
 
 
 class GroupJournal(list[Entry]):
-    """One group's log, term and vote, in the form of pysyncobj's journal. Only `NodeLog` builds it."""
+    """One group's log, term and vote, in the form of pysyncobj's journal. Only `NodeLog` builds it.
+
+    Attributes:
+        first_index: The index of the first element, on which the log stands.
+        last_index: The index of the last one. Every message reads these two, so they are stored, and each method
+            that changes the list sets them.
+    """
 
     __slots__ = (
         "_configuration_indexes",
@@ -71,8 +77,10 @@ class GroupJournal(list[Entry]):
         "checkpoint",
         "commit",
         "commit_batch",
+        "first_index",
         "group",
         "last_batch",
+        "last_index",
         "log_bytes",
         "replica_id",
         "root_batch",
@@ -109,10 +117,14 @@ class GroupJournal(list[Entry]):
         self.root_batch = 0
         self._recount()
 
+    def _find_ends(self) -> None:
+        self.first_index, self.last_index = self[0][INDEX], self[-1][INDEX]
+
     def _recount(self) -> None:
-        self.log_bytes = sum(len(entry[0]) + ENTRY_OVERHEAD_BYTES for entry in self)
+        self._find_ends()
+        self.log_bytes = sum(len(entry[COMMAND]) + ENTRY_OVERHEAD_BYTES for entry in self)
         self._configuration_indexes = [
-            entry[1] for entry in self[1:] if entry[0][0] == COMMAND_CONFIGURATION
+            index for command, index, _ in self[1:] if command[0] == COMMAND_CONFIGURATION
         ]
 
     @property
@@ -130,27 +142,32 @@ class GroupJournal(list[Entry]):
         """Whether the commit of every committed configuration entry is on disk."""
         return self.commit_batch <= self._log.durable_batch
 
+    @property
+    def last_term(self) -> int:
+        """The term of the last entry."""
+        return self[-1][TERM]
+
     def entry_at(self, index: int) -> Entry:
         """The entry at `index`, which must lie in the log."""
-        return self[index - self[0][1]]
+        return self[index - self.first_index]
 
     def term_at(self, index: int) -> int:
         """Return the term of the entry at `index`."""
-        return self[index - self[0][1]][2]
+        return self[index - self.first_index][TERM]
 
     def entries_after(self, index: int, bytes_max: int) -> list[Entry]:
         """Return the entries after `index`, up to the one with which their commands reach `bytes_max`."""
-        start = stop = index + 1 - self[0][1]
+        start = stop = index + 1 - self.first_index
         while stop < len(self) and bytes_max > 0:
-            bytes_max -= len(self[stop][0])
+            bytes_max -= len(self[stop][COMMAND])
             stop += 1
         return self[start:stop]
 
     def learn_commit(self, index: int, term: int) -> bool:
         """Mark an entry that the owner has applied as committed. False if the log cannot have held it."""
-        if index <= self[0][1]:
+        if index <= self.first_index:
             return True
-        if index > self[-1][1] or self.term_at(index) != term:
+        if index > self.last_index or self.term_at(index) != term:
             return False
         self.commit = max(self.commit, index)
         return True
@@ -163,6 +180,7 @@ class GroupJournal(list[Entry]):
     def add(self, command: bytes, index: int, term: int) -> None:
         """Append an entry."""
         self.append((command, index, term))
+        self.last_index = index
         self.log_bytes += len(command) + ENTRY_OVERHEAD_BYTES
         if command[0] == COMMAND_CONFIGURATION:
             self._configuration_indexes.append(index)
@@ -173,11 +191,14 @@ class GroupJournal(list[Entry]):
         """Cut the tail off, from a list position on. Never at or below the commit index."""
         if position >= len(self):
             return
-        index = self[position][1]
+        index = self[position][INDEX]
         if index <= self.commit or position < 1:
             raise ReplicaFailure(f"truncation at {index}, committed up to {self.commit}")
-        self.log_bytes -= sum(len(entry[0]) + ENTRY_OVERHEAD_BYTES for entry in self[position:])
+        self.log_bytes -= sum(
+            len(entry[COMMAND]) + ENTRY_OVERHEAD_BYTES for entry in self[position:]
+        )
         del self[position:]
+        self._find_ends()
         while self._configuration_indexes and self._configuration_indexes[-1] >= index:
             self._configuration_indexes.pop()
         self._log.record_truncation(self.group, index)
@@ -217,7 +238,7 @@ class GroupJournal(list[Entry]):
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802
         """The commit index, never past the end: what was committed may have outlived its entries' sync."""
-        return min(self.commit, self[-1][1])
+        return min(self.commit, self.last_index)
 
     def clear(self) -> None:
         """Not supported: the core would call this only when it loads a dump."""
@@ -237,11 +258,14 @@ class GroupJournal(list[Entry]):
 
     def drop_before(self, first_index: int) -> None:
         """Drop entries that the checkpoint covers from memory. The disk keeps them until their segment is freed."""
-        position = first_index - self[0][1]
+        position = first_index - self.first_index
         assert 0 <= position < len(self)
-        assert first_index <= self.checkpoint.index <= self[-1][1]
-        self.log_bytes -= sum(len(entry[0]) + ENTRY_OVERHEAD_BYTES for entry in self[:position])
+        assert first_index <= self.checkpoint.index <= self.last_index
+        self.log_bytes -= sum(
+            len(entry[COMMAND]) + ENTRY_OVERHEAD_BYTES for entry in self[:position]
+        )
         del self[:position]
+        self._find_ends()
 
     def set_checkpoint(self, checkpoint: Checkpoint, first_index: int) -> None:
         """Record a checkpoint that is durable in the engine, and drop the entries below `first_index`."""
@@ -252,8 +276,8 @@ class GroupJournal(list[Entry]):
 
     def reset(self, checkpoint: Checkpoint) -> None:
         """Restart the log at an installed snapshot, keeping the tail only if it continues that very entry."""
-        position = checkpoint.index - self[0][1]
-        if 0 <= position < len(self) and self[position][2] == checkpoint.term:
+        position = checkpoint.index - self.first_index
+        if 0 <= position < len(self) and self[position][TERM] == checkpoint.term:
             del self[:position]
         else:
             self[:] = [(SENTINEL_COMMAND, checkpoint.index, checkpoint.term)]
@@ -278,18 +302,18 @@ class GroupJournal(list[Entry]):
             slack_bytes: Entries stay for slack or for peers only while they take no more than this.
             peers: Somebody needs the entries after this index.
         """
-        wanted = min(index, self[-1][1] - slack_entries, peers)
+        wanted = min(index, self.last_index - slack_entries, peers)
         return min(index, self.reach(wanted, slack_bytes))
 
     def reach(self, wanted: int, bytes_max: int) -> int:
         """Return the lowest index from `wanted` on after which the log holds at most `bytes_max`."""
-        first = self[0][1]
+        first = self.first_index
         size = 0
-        floor = self[-1][1]
+        floor = self.last_index
         if self.log_bytes <= bytes_max:  # a long log takes long to go through
             return min(max(first, wanted), floor)
         while floor > first and floor > wanted:
-            size += len(self[floor - first][0]) + ENTRY_OVERHEAD_BYTES
+            size += len(self[floor - first][COMMAND]) + ENTRY_OVERHEAD_BYTES
             if size > bytes_max:
                 break
             floor -= 1

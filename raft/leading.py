@@ -63,7 +63,7 @@ class Leading(Voting):
 
     def push(self) -> None:
         """Send new entries to the followers that get them at once."""
-        pacing, now, end = self.leadership.pacing, self.moment.now, self.journal[-1][1]
+        pacing, now, end = self.leadership.pacing, self.moment.now, self.journal.last_index
         if not (self.is_paced and pacing.may_defer(end, now, self.voter_count, self.up)):
             self.send_to_all()
             return
@@ -103,7 +103,7 @@ class Leading(Voting):
         if peer not in self.up:
             return
         journal, next_index = self.journal, self.core.next_index
-        first, end, previous = journal[0][1], journal[-1][1], next_index[peer] - 1
+        first, end, previous = journal.first_index, journal.last_index, next_index[peer] - 1
         if previous > end:
             raise ReplicaFailure("next index lies past the end of the log")
         if previous < first:
@@ -115,8 +115,9 @@ class Leading(Voting):
                 # Flow control: send a heartbeat instead, and the entries once the link has drained.
                 self.append_to(peer, 0, 0, [], 0)
                 return
-            term = journal[previous - first][2]
-            self.append_to(peer, previous, term, entries, self.core.commit_index)
+            self.append_to(
+                peer, previous, journal.term_at(previous), entries, self.core.commit_index
+            )
             previous += len(entries)
             next_index[peer] = previous + 1
             if previous == end:
@@ -126,7 +127,7 @@ class Leading(Voting):
         """Queue one append for a follower that needs entries which have left memory."""
         progress = self.leadership.progress[peer]
         now, commit = self.moment.now, self.core.commit_index
-        if previous < self.compaction.chain.base[0]:
+        if previous < self.compaction.chain.base_index:
             progress.catch_up = None
             self.need_snapshot(peer)
             self.append_to(peer, 0, 0, [], 0)
@@ -159,7 +160,7 @@ class Leading(Voting):
                 self.needs_push = True
                 compaction.wake()
 
-        is_held = compaction.chain.base[0] <= catch_up.index < self.journal[0][1]
+        is_held = compaction.chain.base_index <= catch_up.index < self.journal.first_index
         if not is_held or catch_up.index != self.core.next_index[peer] - 1:
             leadership.progress[peer].catch_up = None
         elif catch_up.wants_block:
@@ -224,7 +225,7 @@ class Leading(Voting):
         progress.snapshot_notice_at = now
         core = self.core
         # A state as of here or later is enough: our log goes on from there.
-        index, term = self.compaction.chain.base
+        chain = self.compaction.chain
         self.sequence += 1
         self.others.append(
             SnapshotNotice(
@@ -232,8 +233,8 @@ class Leading(Voting):
                 self.replica_id,
                 follower,
                 core.term,
-                index,
-                term,
+                chain.base_index,
+                chain.base_term,
                 self.sequence,
                 now,
             )
@@ -262,7 +263,7 @@ class Leading(Voting):
             self.timing.note_delay(now - m.sent_at)
         kind = m.kind
         next_index = m.next_index
-        match, end = match_index[source], self.journal[-1][1]
+        match, end = match_index[source], self.journal.last_index
         success = kind == ACK_SUCCESS
         if success:
             self.check_claim(next_index, end)
@@ -396,7 +397,7 @@ class Leading(Voting):
         core, journal, progress = self.core, self.journal, self.leadership.progress[peer]
         commit, match = core.commit_index, core.match_index[peer]
         known = min(commit, match)
-        if known <= progress.told_commit or match < journal[0][1] or peer not in self.up:
+        if known <= progress.told_commit or match < journal.first_index or peer not in self.up:
             return
         progress.told_commit = known
         self.appends.append(
@@ -423,7 +424,8 @@ class Leading(Voting):
             core.is_leader
             and m.term == core.term
             and m.source in core.match_index
-            and m.index <= self.journal[-1][1]  # what was committed anywhere is in a leader's log
+            and m.index
+            <= self.journal.last_index  # what was committed anywhere is in a leader's log
         ):
             progress, pacing = self.leadership.progress[m.source], self.leadership.pacing
             progress.asked_commit = max(m.index, progress.asked_commit or 0)

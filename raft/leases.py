@@ -80,7 +80,15 @@ class Leadership:
 
     def take_ready_reads(self, quorum_sequence: int, applied: int) -> list[Callable[[bool], None]]:
         """Reads whose round a majority answered and whose index is applied, removed from the queue."""
-        ready = [r[2] for r in self.reads if r[0] <= quorum_sequence and r[1] <= applied]
+        ready = [
+            callback
+            for sequence, index, callback in self.reads
+            if sequence <= quorum_sequence and index <= applied
+        ]
         if ready:
-            self.reads = [r for r in self.reads if r[0] > quorum_sequence or r[1] > applied]
+            self.reads = [
+                (sequence, index, callback)
+                for sequence, index, callback in self.reads
+                if sequence > quorum_sequence or index > applied
+            ]
         return ready

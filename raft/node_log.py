@@ -47,7 +47,7 @@ from zlib_ng.zlib_ng import crc32
 from raft.group import Configuration, LogCipher, LogIndex, LogStorage, NewerRelease, ReplicaId, Term
 from raft.journal import Checkpoint, GroupJournal
 from raft.membership import SENTINEL_COMMAND, decode_configuration, encode_configuration
-from raft.wire import Entry
+from raft.wire import INDEX, Entry
 
 SEGMENT_MAGIC = b"quorlog2"
 BATCH_MAGIC = struct.pack("<I", 0x51C0B10C)
@@ -320,7 +320,9 @@ class NodeLog:
         due: list[Callable[[], None]] = []
         if self._waiters:
             due = [function for batch, function in self._waiters if batch <= self.durable_batch]
-            self._waiters = [w for w in self._waiters if w[0] > self.durable_batch]
+            self._waiters = [
+                (batch, each) for batch, each in self._waiters if batch > self.durable_batch
+            ]
         self._on_durable(touched)
         for function in due:
             function()
@@ -560,7 +562,7 @@ class _Image:
         self.root = root
 
     def position(self, index: int) -> int:
-        position = index - self.entries[0][1]
+        position = index - self.entries[0][INDEX]
         if not 0 < position < len(self.entries):
             raise Corruption(f"index {index} is not in the log")
         return position
@@ -607,8 +609,9 @@ class _Replay:
             return
         first, second = _PAIR.unpack_from(body)
         if kind == KIND_ENTRY:
-            if first != image.entries[-1][1] + 1:
-                raise Corruption(f"entry {first} behind {image.entries[-1][1]}, group {group}")
+            last_index = image.entries[-1][INDEX]
+            if first != last_index + 1:
+                raise Corruption(f"entry {first} behind {last_index}, group {group}")
             image.entries.append((body[_PAIR.size :], first, second))
         elif kind == KIND_TRUNCATION:
             del image.entries[image.position(first) :]
@@ -640,7 +643,7 @@ class _Replay:
 
 
 def _replay_checkpoint(image: _Image, body: _CheckpointBody) -> None:
-    first = image.entries[0][1]
+    first = image.entries[0][INDEX]
     position = body.first_index - first
     if not 0 <= position < len(image.entries):
         raise Corruption(f"checkpoint cuts at {body.first_index}, log begins at {first}")

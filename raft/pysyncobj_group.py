@@ -241,7 +241,7 @@ class Core(SyncObj):  # type: ignore[misc]
 
     def _stand_on(self, applied: LogIndex) -> None:
         """Set the applied index to `applied`; later ticks apply the entries that are committed after it."""
-        end = self._journal[-1][1]
+        end = self._journal.last_index
         self._SyncObj__raftLastApplied = int(applied)
         self._SyncObj__raftCommitIndex = min(max(self._journal.commit, int(applied)), end)
 
@@ -297,7 +297,7 @@ class Core(SyncObj):  # type: ignore[misc]
         This is all that the core does with a leader's command, without the queue that it keeps for other threads.
         """
         assert self.is_leader
-        index = self._journal[-1][1] + 1
+        index = self._journal.last_index + 1
         self._journal.add(command, index, self.term)
         return index
 
@@ -358,7 +358,7 @@ class Core(SyncObj):  # type: ignore[misc]
         self._SyncObj__updateClusterConfiguration(voters)
         if configuration.joint:
             self._SyncObj__otherNodes: set[Peer] = _JointVoters(guard.counted_voters)
-        end = self._journal[-1][1]
+        end = self._journal.last_index
         for node in voters:
             if node not in before:
                 self._SyncObj__lastResponseTime[node] = guard.moment.now

@@ -405,9 +405,9 @@ class Replica:
             on_read([applied_of(at, term, command) for command, at, term in entries] or None)
 
         compaction = self.guard.compaction
-        if self.is_failed or index < compaction.chain.base[0]:
+        if self.is_failed or index < compaction.chain.base_index:
             self._host.call_soon(partial(on_read, None))
-        elif index < self.journal[0][1]:
+        elif index < self.journal.first_index:
             compaction.read(index, convert)
         else:
             found = self._applied_in_memory(index, self._host.settings.log_block_bytes)
@@ -456,13 +456,13 @@ class Replica:
             leader=self.leader,
             commit_index=LogIndex(core.commit_index),
             applied_index=LogIndex(core.applied_index),
-            first_index=LogIndex(journal[0][1]),
-            last_index=LogIndex(journal[-1][1]),
+            first_index=LogIndex(journal.first_index),
+            last_index=LogIndex(journal.last_index),
             configuration=self._history.current,
             match_index=match,
             log_bytes=journal.log_bytes,
-            last_term=Term(journal[-1][2]),
-            held_index=LogIndex(self.guard.compaction.chain.base[0]),
+            last_term=Term(journal.last_term),
+            held_index=LogIndex(self.guard.compaction.chain.base_index),
             held_bytes=self.guard.compaction.chain.size_bytes,
             leader_commit_index=self.guard.leader_commit_index,
         )
@@ -551,13 +551,13 @@ class Replica:
             (callback, Outcome.UNKNOWN, LogIndex(index)) for index, (_, callback) in pending.items()
         )
         leadership = self.guard.leadership
-        reads, leadership.reads = [r[2] for r in leadership.reads], []
+        reads, leadership.reads = [callback for _, _, callback in leadership.reads], []
         fresh, self._new_reads = self._new_reads, []
         for callback in (*reads, *fresh):
             callback(False)
 
     def _on_elected(self) -> None:
-        self._pending_configuration = self.journal[-1][1]
+        self._pending_configuration = self.journal.last_index
         self._joint_index = 0
 
     def _apply(self, index: int, term: int, command: bytes) -> None:
@@ -572,7 +572,8 @@ class Replica:
         self._host.note_applied(self)
         pending = self._pending.pop(index, None)
         if pending is not None:
-            self.outcomes.append((pending[1], outcome_of(pending[0], term), at))
+            proposed_term, on_outcome = pending
+            self.outcomes.append((on_outcome, outcome_of(proposed_term, term), at))
 
     def report(self) -> None:
         """Report outcomes to proposers, once any committed configuration entry is durably known."""

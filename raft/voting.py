@@ -225,8 +225,8 @@ class Voting:
         return m.source in self.other_voters and self.elections.count_vote(m.term, m.source)
 
     def _on_pre_vote_request(self, m: PreVoteRequest) -> None:
-        last = self.journal[-1]
-        theirs, ours = (m.last_term, m.last_index), (last[2], last[1])
+        journal = self.journal
+        theirs, ours = (m.last_term, m.last_index), (journal.last_term, journal.last_index)
         granted = False
         if m.term > self.core.term:
             self.expire_election_timeout(m.source)
@@ -311,11 +311,11 @@ class Voting:
                 doubled = self._first_pause_s * 2 ** min(elections.rounds_in_vain, DOUBLINGS_MAX)
                 pause = min(doubled, self._election_s * (0.5 + self.moment.random.random()))
             number = elections.begin_round(term, now, pause)
-            last = self.journal[-1]
+            last_index, last_term = self.journal.last_index, self.journal.last_term
             for voter in sorted(self.other_voters):
                 self.others.append(
                     PreVoteRequest(
-                        self.group, self.replica_id, voter, term + 1, number, last[1], last[2]
+                        self.group, self.replica_id, voter, term + 1, number, last_index, last_term
                     )
                 )
         return False

@@ -8,7 +8,7 @@ contents make sense is `guard.py`'s to decide. `source` and `target` are replica
 """
 
 from collections.abc import Callable, Sequence
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
@@ -18,8 +18,12 @@ WIRE_VERSION = 1
 Natural: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 # An index beyond all others. It stands in for the indexes that an older release does not send.
 NO_LIMIT = 1 << 62
-# An entry as it stands in a log: command (first byte is its type), index, term.
+# An entry as it stands in a log: command (first byte is its type), index, term. It is a plain tuple, as the core
+# has it, so the positions of its fields have names.
 Entry: TypeAlias = tuple[bytes, int, int]
+COMMAND: Final = 0
+INDEX: Final = 1
+TERM: Final = 2
 
 
 class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):

@@ -28,6 +28,7 @@ def untyped(payload: bytes) -> list[Message]:
 def cut_anything(journal: GroupJournal, position: int) -> None:
     index = journal[position][1]
     del journal[position:]
+    journal._find_ends()
     journal._log.record_truncation(journal.group, index)
     journal._touch()
 

@@ -77,7 +77,7 @@ MUTATIONS: dict[str, Mutation] = {
         ((Core, "_SyncObj__onBecomeLeader", _elected_alone),), CONFIGURATIONS["single"]
     ),
     "no trimming": Mutation(
-        ((Guard, "without_known", lambda guard, entries, first, last: entries),),
+        ((Guard, "without_known", lambda guard, entries, last: entries),),
         replace(TINY, network="unordered"),
     ),
     "no clamping": Mutation(
@@ -193,7 +193,7 @@ BUGS: dict[str, Bug] = {
     ),
     "an ack of another term counted": Bug(((Leading, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
-        ((Guard, "without_known", lambda guard, entries, first, last: entries),),
+        ((Guard, "without_known", lambda guard, entries, last: entries),),
         "tiny",
         "unordered",
     ),

@@ -129,7 +129,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Entries that are held already are left out; only a true conflict truncates",
             messages.late_append,
-            ((Guard, "without_known", lambda _, entries, first, last: entries),),
+            ((Guard, "without_known", lambda _, entries, last: entries),),
         ),
         Rule(
             "A conflict with what is committed stops the replica",
