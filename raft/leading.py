@@ -2,7 +2,7 @@
 
 This module has rules 2, 7, 8 and 12 of `guard.py`. Appends are built from the journal or the held log. The core
 keeps each follower's next and match index, and decides what is committed. The rest of what a leader knows of a
-follower is its `Progress`.
+follower is its `Progress`, and its `State` says what it may be sent.
 """
 
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from raft.compaction import Compaction
 from raft.held_format import Block
 from raft.journal import ReplicaFailure
 from raft.leases import Leadership
-from raft.progress import Progress
+from raft.progress import Progress, State, state_of
 from raft.snapshots import is_notice_due
 from raft.voting import Voting
 from raft.wire import ACK_RESET, ACK_SUCCESS, Ack, Append, CommitRequest, Entry, SnapshotNotice
@@ -102,13 +102,23 @@ class Leading(Voting):
         """Queue at least one append for a reachable follower, and as many as the entries that it lacks need."""
         if peer not in self.up:
             return
+        previous = self.core.next_index[peer] - 1
+        state = state_of(previous, self.journal.first_index, self.compaction.chain.base_index)
+        if state is State.REPLICATE:
+            self._send_journal(peer, previous)
+        elif state is State.CATCH_UP:
+            self._send_held(peer, previous)
+        else:
+            self.leadership.progress[peer].catch_up = None
+            self.need_snapshot(peer)
+            self.append_to(peer, 0, 0, [], 0)
+
+    def _send_journal(self, peer: int, previous: int) -> None:
+        """Queue the entries after `previous`, which are in memory, or one empty append if there are none."""
         journal, next_index = self.journal, self.core.next_index
-        first, end, previous = journal.first_index, journal.last_index, next_index[peer] - 1
+        end = journal.last_index
         if previous > end:
             raise ReplicaFailure("next index lies past the end of the log")
-        if previous < first:
-            self._send_held(peer, previous)
-            return
         while True:
             entries = journal.entries_after(previous, self.settings.append_bytes_max)
             if entries and self.is_bulk_blocked(peer, entries):
@@ -127,11 +137,6 @@ class Leading(Voting):
         """Queue one append for a follower that needs entries which have left memory."""
         progress = self.leadership.progress[peer]
         now, commit = self.moment.now, self.core.commit_index
-        if previous < self.compaction.chain.base_index:
-            progress.catch_up = None
-            self.need_snapshot(peer)
-            self.append_to(peer, 0, 0, [], 0)
-            return
         catch_up = progress.catch_up
         if catch_up is None or catch_up.index != previous:
             catch_up = progress.catch_up = CatchUp(previous)
@@ -160,8 +165,8 @@ class Leading(Voting):
                 self.needs_push = True
                 compaction.wake()
 
-        is_held = compaction.chain.base_index <= catch_up.index < self.journal.first_index
-        if not is_held or catch_up.index != self.core.next_index[peer] - 1:
+        state = state_of(catch_up.index, self.journal.first_index, compaction.chain.base_index)
+        if state is not State.CATCH_UP or catch_up.index != self.core.next_index[peer] - 1:
             leadership.progress[peer].catch_up = None
         elif catch_up.wants_block:
             catch_up.is_reading = True

@@ -2,12 +2,46 @@
 
 The follower's next index, match index and time of its last answer stay in the core, which commits and steps down by
 them (`consensus.ConsensusCore`).
+
+A follower is in one of three states, by where the entry at its next index lies:
+
+    given up          in the held files          in the journal, or not written yet
+    --- SNAPSHOT ---|------- CATCH_UP -------|------------- REPLICATE ------------->
+                base_index              first_index
+
+The state is not stored, because the log moves too. A success moves a follower to the right, and so does each append
+that is sent, before its ack. A reset moves it to the left, and so does a cut of the journal or of the held log.
+
+No state serves to find the end of a follower's log. A new leader takes it to be the end of its own, and a follower
+that disagrees says in one reset where to go on (rules 6 and 7 of `guard.py`).
 """
 
 from dataclasses import dataclass
+from enum import Enum, auto
 
 from raft.catch_up import CatchUp
 from raft.elections import NEVER
+
+
+class State(Enum):
+    """What a follower may be sent. In each state it may also get a heartbeat, which verifies no entry."""
+
+    REPLICATE = auto()
+    """All entries that it lacks, without waiting for acks, and the commit index. Only a full link or pacing
+    (`pacing.py`) holds entries back."""
+    CATCH_UP = auto()
+    """One block of the held log at a time, within a window (`catch_up.py`). While no block can be sent, an empty
+    append behind the last one finds out whether that was lost."""
+    SNAPSHOT = auto()
+    """No entries. Now and then a notice tells it to fetch a snapshot (`snapshots.py`), until it reports that it has
+    the log up to the notice's index."""
+
+
+def state_of(previous: int, first_index: int, base_index: int) -> State:
+    """Return the state of a follower that needs the entries after `previous`."""
+    if previous >= first_index:
+        return State.REPLICATE
+    return State.CATCH_UP if previous >= base_index else State.SNAPSHOT
 
 
 @dataclass(slots=True, eq=False)
@@ -35,9 +69,9 @@ class Progress:
     prompt_until: float = NEVER
     """Until when none of its entries are deferred, because a read has waited there (`pacing.py`)."""
     snapshot_notice_at: float = NEVER
-    """When it was last told that it needs a snapshot."""
+    """When it was last sent a notice in `State.SNAPSHOT`."""
     catch_up: CatchUp | None = None
-    """The flow control while it is sent entries from the held log."""
+    """The flow control of `State.CATCH_UP`."""
 
     def record_ack(self, sequence: int, sent_at: float, follower_lease_ms: int, now: float) -> None:
         """Record an ack of this term."""
