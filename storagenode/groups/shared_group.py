@@ -1,7 +1,45 @@
 """A Raft group that replicates many partitions: its state machine on one node.
 
-It keeps the manifest, hands each share to its partition, and tells all partitions who leads. It holds no items. Its
-snapshot is the manifest alone: a member that takes one sees which partitions it lacks, and fetches those.
+Partitions on the same three nodes use one log, one leader and one lease. Each keeps its own indexes, items,
+checkpoints and snapshots. The group's state is only the *manifest*: how far each partition's log reaches.
+
+**The log.** An entry has three lists, which `apply` takes in this order:
+
+    arrivals     partitions whose own group has ended with a closing entry that names this group
+    shares       entries of the partitions' logs, each with the next index of its partition
+    departures   partitions that leave, or are closed; that takes one last index of each
+
+Every member makes the same manifest from them, whichever partitions it has. A partition that cannot take its share,
+because it is behind or damaged, holds up no other. The shares that it has missed are its *tail*: they stay in the
+log (`tails.py`), and it applies them once it has a state that they continue (`replay.py`).
+
+**A member that is behind.** If the leader's log no longer reaches it, it installs another member's manifest as its
+snapshot, sees which partitions it *lacks*, and fetches those one by one (`catching_up.py`). It counts in majorities
+at once. So an entry can be committed that only one disk is able to turn into items.
+
+**The rule** that makes this safe: nobody gives up the log up to an entry until two of the three members are *whole*
+up to there, which means that each can rebuild all partitions from its own disk. Then any two disks hold every
+acknowledged write. Outside of Raft, members send each other their *standing*: how far they are whole, which
+partitions wait to arrive, and whether they want a manifest. Each member has three places in the log:
+
+       given up, or held for     required: on disk, and     in Raft's journal
+       tails and other members   never given up
+    ---------------------------|--------------------------|-------------------|
+                             _base                      _kept               index
+
+    _base   the newest checkpoint up to which a majority is whole; only its manifest is sent to others
+    _kept   Raft's checkpoint. It is the base too, unless the log outgrew `MEMORY_BYTES` while no majority was whole
+    index   the last entry that was applied
+
+A checkpoint is captured together with those of the partitions (`capture`), offered when theirs are made
+(`checkpoint`), and waits in `retention.py` until the standings let it become the base (`_cut`). If the required log
+fills its part of the disk first, the leader takes no more writes.
+
+**Being whole.** A member stops being whole when it finds a lack (`suspect`). It is whole again when none is left,
+and the checkpoints that ended the lack are durable (`look`, `_confirm`). It must wait for that, because others cut
+their logs on its word.
+
+docs/understand/groups.md has the life of a partition across groups, and `generations.py` how terms record it.
 """
 
 import logging
@@ -185,6 +223,7 @@ class SharedGroup:
         Raises:
             UnknownFormat: The entry cannot be read.
         """
+        assert index > self.index, "an entry is applied twice"
         entry = None if payload is None else formats.decode_entry(payload)
         self.index, self._term = index, term
         if not self._is_gathering:
@@ -391,6 +430,7 @@ class SharedGroup:
             self._is_confirming = True
             self._context.host.when_durable(self._confirm)
         if self._is_whole:
+            assert not self._suspects, "a member that lacks a partition is whole"
             self._whole = self.index
         self._cut()
         if self.tails.held:
@@ -560,6 +600,7 @@ class SharedGroup:
 
     def _keep(self, base: Candidate, kept: Candidate) -> None:
         """Give Raft the checkpoint `kept`, and hold the log from `base` on and for the partitions' tails."""
+        assert max(base.index, kept.index) <= self.index, "a checkpoint is ahead of what is applied"
         uncovered = self._uncovered_at(kept)
         self.tails.lose(self.raft.status().held_index)
         holders = filter(self._keeps_tail, uncovered)
