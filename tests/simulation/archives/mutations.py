@@ -73,8 +73,8 @@ def _always_loading(self: LeaderFeed, state: Any) -> None:
     self.is_loading = True
 
 
-def _from_the_start(self: PlanReader, after: bytes, since_us: int) -> Any:
-    return _PAGES(self, after[:-1], since_us)
+def _from_the_start(self: PlanReader, after: bytes, *rest: Any) -> Any:
+    return _PAGES(self, after[:-1], *rest)
 
 
 def _by_the_fastest(*arguments: Any) -> Progress | None:

@@ -143,9 +143,9 @@ def _leave_shards(before: ReplicaState, *args: Any) -> Any:
     return structs.replace(lower, feed=feed), upper
 
 
-async def _close_what_is_unknown(self: admin.control.moves.repair.Repair, leftovers: Any) -> None:
+async def _close_what_is_unknown(self: admin.control.moves.repair.Repair, *arguments: Any) -> None:
     """Replicas of a group that the catalog does not know are closed, whatever is under way."""
-    await _CLOSE(self, leftovers)
+    await _CLOSE(self, *arguments)
     view = self._catalog.view
     for node_id, report in (await fetch_statuses(self._nodes, view.current_nodes())).items():
         for replica in () if isinstance(report, str) else report.replicas:
