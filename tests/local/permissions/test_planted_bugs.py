@@ -93,17 +93,21 @@ def test_the_transcripts_pass_here_without_a_bug(monkeypatch):
     run(transcripts, monkeypatch)
 
 
-@pytest.mark.parametrize(
-    ("check", "name", "right", "wrong"),
-    [(check, *bug) for check, bugs in BUGS.items() for bug in bugs],
-)
-def test_a_planted_bug_is_found(check, name, right, wrong, monkeypatch, caplog):
+def plant(name, right, wrong, monkeypatch):
     function = resolve_name(f"router.access.permissions{name}" if name[0] == "." else name)
     source = textwrap.dedent(inspect.getsource(function))
     assert source.count(right) == 1
     made = {}
     exec(source.replace(right, wrong), function.__globals__, made)
     monkeypatch.setattr(function, "__code__", made[function.__name__].__code__)
+
+
+@pytest.mark.parametrize(
+    ("check", "name", "right", "wrong"),
+    [(check, *bug) for check, bugs in BUGS.items() for bug in bugs],
+)
+def test_a_planted_bug_is_found(check, name, right, wrong, monkeypatch, caplog):
+    plant(name, right, wrong, monkeypatch)
     with pytest.raises(AssertionError):
         run(check, monkeypatch)
     assert "request failed" not in caplog.text, "the bug must change a decision, not crash"

@@ -84,14 +84,18 @@ def test_no_secret_is_lost_and_there_is_one_root_key(seed):
     assert run_seed(seed)["writes"] >= 10
 
 
-@pytest.mark.parametrize("bug", BUGS)
-def test_planted_bug_is_found(bug, monkeypatch):
-    method, right, wrong, symptom = BUGS[bug]
+def plant(bug, monkeypatch):
+    method, right, wrong, _ = BUGS[bug]
     source = textwrap.dedent(inspect.getsource(method))
     assert source.count(right) == 1
     names = dict(vars(sys.modules[method.__module__]))
     exec(source.replace(right, wrong), names)
     owner, name = method.__qualname__.split(".")
     monkeypatch.setattr(names[owner], name, names[name])
-    with pytest.raises(Violation, match=symptom):
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_planted_bug_is_found(bug, monkeypatch):
+    plant(bug, monkeypatch)
+    with pytest.raises(Violation, match=BUGS[bug][-1]):
         list(map(run_seed, range(100)))

@@ -94,15 +94,22 @@ def first_disagreement(parser, evaluator, seeds=SEEDS):
     return None
 
 
+def source_of(module):
+    return Path(policies.__file__).with_name(f"{module}.py").read_text()
+
+
+def source_with(module, old, new):
+    source = source_of(module)
+    assert source.count(old) == 1, "the source has changed: plant this bug anew"
+    return source.replace(old, new)
+
+
 def copy_with(changed_module, old, new):
     """Load a private copy of the package with one piece of source replaced."""
     package = ModuleType("planted")
     with patch.dict(sys.modules, planted=package):
         for name in IMPORT_ORDER:
-            source = Path(policies.__file__).with_name(f"{name}.py").read_text()
-            if name == changed_module:
-                assert source.count(old) == 1, "the source has changed: plant this bug anew"
-                source = source.replace(old, new)
+            source = source_with(name, old, new) if name == changed_module else source_of(name)
             module = sys.modules[f"planted.{name}"] = ModuleType(f"planted.{name}")
             setattr(package, name, module)
             exec(source.replace(policies.__name__, "planted"), vars(module))
