@@ -15,7 +15,7 @@ from cli.analytics.failures import AnalysisFailed
 from cli.backups.past import Past, PastTable
 from cli.base.failures import CommandFailed
 from cli.client import exports
-from cli.client.follower_state import Identity
+from cli.client.replicator_state import Identity
 from cli.connecting.connection import AdminTarget
 from cli.copying.following.export_loading import choose
 from datamodel.errors import DynamoDBError

@@ -21,8 +21,8 @@ from cli.applying.wanted import (
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, stream_of
 from cli.client.endpoints import Endpoint, Pauses, Refused
-from cli.client.follower_state import Phase
 from cli.client.moves import row_if_allowed
+from cli.client.replicator_state import Phase
 from cli.client.tables import describe, list_all, list_tables
 from cli.copying.switching import journal
 from datamodel.catalog.scaling.targets import NAMESPACE, Place, place_of

@@ -16,5 +16,5 @@ writing.py          writes in batches
 exports.py          exports in a folder or a bucket
 spool.py            an encrypted temporary file
 moves.py            the guard for tables that are being moved
-follower_state.py   what a follower stores at its target
+replicator_state.py what a replicator stores at its target
 """

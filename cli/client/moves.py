@@ -1,4 +1,4 @@
-"""The guard for tables that are being moved, or have been: what the followers' rows say about writing to one."""
+"""The guard for tables that are being moved, or have been: what the replicators' rows say about writing to one."""
 
 from typing import TextIO
 
@@ -6,7 +6,7 @@ from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Phase, Row, StateTable, identity_of
+from cli.client.replicator_state import Phase, Row, StateTable, identity_of
 
 
 def row_of(endpoint: Endpoint, table: Members) -> Row | None:
@@ -28,9 +28,9 @@ def row_if_allowed(endpoint: Endpoint, table: Members) -> Row | None:
 
 
 def confirm_write(endpoint: Endpoint, table: Members, err: TextIO, *, is_meant: bool) -> None:
-    """Demand consent before a command writes to a table that a follower fills, or is going to.
+    """Demand consent before a command writes to a table that a replicator fills, or is going to.
 
-    `is_meant` is the flag of `add_write_to_follower`. A follower may have been stopped for good, to leave a copy
+    `is_meant` is the flag of `add_write_to_follower`. A replicator may have been stopped for good, to leave a copy
     for tests.
     """
     row = row_if_allowed(endpoint, table)

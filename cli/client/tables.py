@@ -8,7 +8,7 @@ from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 
 STATE_TABLE: Final = "quorate-copy-state"
-"""The table at a target in which followers keep their positions and leases."""
+"""The table at a target in which replicators keep their positions and leases."""
 ITEMS_STATE_TABLE: Final = "quorate-items-state"
 """The table in which `quorate items` keeps the progress of its jobs."""
 UNKNOWN_OPERATION: Final = (

@@ -16,7 +16,7 @@ from runtime.trust import https_context
 TIMEOUT_S: Final = 60.0
 ANSWER_BYTES_MAX: Final = 64 << 20
 IDLE_CONNECTIONS_MAX: Final = 1024
-"""Enough for all threads of all followers, so that none pays for a handshake with each request."""
+"""Enough for all threads of all replicators, so that none pays for a handshake with each request."""
 
 
 class Transport(Protocol):

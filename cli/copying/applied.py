@@ -1,6 +1,6 @@
 """Notes at the target which incremental exports a table has got. Applied again, one would undo later writes.
 
-The note is a row of the followers' state table. docs/understand/formats.md describes it.
+The note is a row of the replicators' state table. docs/understand/formats.md describes it.
 """
 
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
 from cli.client.exports import Increment, Summary
-from cli.client.follower_state import Identity, StateTable, identity_of
+from cli.client.replicator_state import Identity, StateTable, identity_of
 from cli.client.tables import STATE_TABLE
 
 VERSION: Final = 1

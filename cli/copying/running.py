@@ -105,7 +105,7 @@ class _Command:
         if flags.since:
             check_zone("--since", flags.since, self.err)
             for old, new in names:
-                with suppress(Refused):  # the follower reports a missing table, and needs no Scan
+                with suppress(Refused):  # the replicator reports a missing table, and needs no Scan
                     if not has_items(target, new) and has_items(source, old):
                         demand_consent(
                             f"{new} at {target.url} is empty, and --since loads nothing: it will lack every item"

@@ -9,9 +9,9 @@ from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
 from cli.base.messages import tell
 from cli.client.definitions import Members, are_replicas, keys_of
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import identity_of, is_one_table
 from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
+from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Scan, segments_for
 from cli.client.tables import await_table, describe, has_items
 from cli.client.writing import Writer, batches, put_request

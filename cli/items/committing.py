@@ -18,8 +18,8 @@ from typing import Final
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Key
 from cli.client.pacing import Pace
+from cli.client.replicator_state import Key
 from cli.client.scanning import Page
 from cli.client.writing import is_of_an_item
 from cli.items.jobs import (

@@ -18,7 +18,7 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Key
+from cli.client.replicator_state import Key
 from cli.client.tables import ITEMS_STATE_TABLE, await_table, create_table, describe
 from cli.items.reading import Position
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from cli.client.follower_state import Key
+from cli.client.replicator_state import Key
 from cli.client.scanning import Page
 from cli.items.jobs import RefusedItem
 from cli.items.reading import Counts, Position

@@ -6,8 +6,8 @@ from typing import Any, TypeAlias
 import msgspec
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Key
 from cli.client.pacing import read_pace
+from cli.client.replicator_state import Key
 from cli.client.scanning import Page, Scan, segments_for
 from cli.items.tasks import Task
 

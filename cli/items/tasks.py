@@ -15,7 +15,7 @@ import msgspec
 
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of
-from cli.client.follower_state import Key, identity_of
+from cli.client.replicator_state import Key, identity_of
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import (
     Update,

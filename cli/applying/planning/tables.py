@@ -171,7 +171,7 @@ def _check_requests(plan: Plan) -> None:
 
 
 def _check_state(draft: Draft) -> None:
-    """Add the obstacles that come from a locked key or a follower."""
+    """Add the obstacles that come from a locked key or a replicator."""
     plan, live = draft.plan, draft.live
     if live.lock:
         (plan.obstacles if plan.has_drift else plan.notes).append(live.lock)

@@ -4,5 +4,5 @@
 both tables once (`reading.py`), or segments of them (`sampling.py`), reduces each item to a digest
 (`canonical.py`), and pairs the digests by key in bounded memory (`digests.py`). `suspects.py` reads keys that did
 not match again until the lag has passed (`lags.py`), and `judging.py` decides about them. `repairing.py` repairs
-the target, if `followers.py` finds that safe. `results.py` says what was found.
+the target, if `replicators.py` finds that safe. `results.py` says what was found.
 """

@@ -21,16 +21,16 @@ from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import identity_of, is_one_table
+from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import in_parallel
 from cli.client.tables import time_to_live
 from cli.copying.comparing import sampling
 from cli.copying.comparing.canonical import differing_paths, digest_of
 from cli.copying.comparing.digests import UNKNOWN, Digests, Side
-from cli.copying.comparing.followers import Followers
-from cli.copying.comparing.lags import DEFAULT_LAG_S, FixedLag, FollowersLag, Lag
+from cli.copying.comparing.lags import DEFAULT_LAG_S, FixedLag, Lag, ReplicatorsLag
 from cli.copying.comparing.reading import Table
 from cli.copying.comparing.repairing import repair
+from cli.copying.comparing.replicators import Replicators
 from cli.copying.comparing.results import (
     DIFFERENCES,
     PATH_LENGTH_MAX,
@@ -57,12 +57,12 @@ class Options:
         parallel: The number of requests at a time on each side.
         rate: The most items a second that are read on each side.
         read_units: The most read units a second that are used on each side.
-        is_sparing: Whether reads without `read_units` keep the pace of a follower's scan, which leaves most of a
+        is_sparing: Whether reads without `read_units` keep the pace of a replicator's scan, which leaves most of a
             table's capacity to its application. Otherwise they have no limit.
-        lag_s: How long a write takes to reach the other table. None asks the follower's state. With 0 nothing is on
-            its way, so suspects are read once and nothing waits.
+        lag_s: How long a write takes to reach the other table. None asks the replicator's state. With 0 nothing is
+            on its way, so suspects are read once and nothing waits.
         repairs: Whether the target is repaired.
-        demand_consent: Gets the loss before a repair that no follower justifies, and before one first deletes
+        demand_consent: Gets the loss before a repair that no replicator justifies, and before one first deletes
             from a table. It may raise `CommandFailed`.
         expiries: The attributes of the two tables' time to live, if the caller knows them.
         gets_time_to_live: Whether the target is about to get the source's time to live, as in a switch. An item
@@ -111,9 +111,9 @@ class Comparison:
         self._timing = source.timing
         self._lock = threading.Lock()
         self._scanned = [0, 0]
-        self._followers = Followers(*self._tables)
+        self._replicators = Replicators(*self._tables)
         if options.repairs:
-            self._followers.check_repair()
+            self._replicators.check_repair()
         self._lag = self._chosen_lag()
         self._expiries = options.expiries or (
             _expiry_attribute(self._source),
@@ -181,7 +181,7 @@ class Comparison:
     def _chosen_lag(self) -> Lag | None:
         lag_s = self._options.lag_s
         if lag_s is None:
-            return self._followers.lag() or FixedLag(DEFAULT_LAG_S, self._timing)
+            return self._replicators.lag() or FixedLag(DEFAULT_LAG_S, self._timing)
         return FixedLag(lag_s, self._timing) if lag_s else None
 
     def _begin(self) -> "closing[Digests]":
@@ -207,7 +207,7 @@ class Comparison:
         for group in _groups(self._suspects(digests)):
             self._settle(group)
             self._tell(f"{result.compared} items compared, {result.different} of them differ")
-        if isinstance(self._lag, FollowersLag) and self._lag.has_stopped:
+        if isinstance(self._lag, ReplicatorsLag) and self._lag.has_stopped:
             result.notes.append("the follower of this table is not running")
         result.findings.sort(key=lambda each: msgspec.json.encode(each.key))
         return result
@@ -228,8 +228,8 @@ class Comparison:
         if not (self._options.repairs and differing):
             return
         self._demand_consent()
-        self._followers.check_repair()  # again, because a switch may have happened during the scans
-        guard = self._followers.guard_repair
+        self._replicators.check_repair()  # again, because a switch may have happened during the scans
+        guard = self._replicators.guard_repair
         refusals = repair(self._source, self._target, differing, self._options.parallel, guard)
         for key, kind in self._examiner.examine(list(differing)).items():
             self.result.counts[differing[key]] -= 1
@@ -241,7 +241,7 @@ class Comparison:
                 findings[key].refusal = "" if is_repaired else refusals.get(key, "")
 
     def _demand_consent(self) -> None:
-        """Only a follower proves which side is the copy, and not even that its further items are worthless."""
+        """Only a replicator proves which side is the copy, and not even that its further items are worthless."""
         result, target = self.result, self._target
         extra, place = result.counts[Kind.EXTRA], f"{target.name} at {target.endpoint.url}"
         if extra and not self._may_delete:
@@ -250,7 +250,7 @@ class Comparison:
                 f" {self._scanned[Side.TARGET]:,} were read. The source lacks them"
             )
             self._may_delete = True
-        elif not (self._may_write or self._followers.is_target_filled()):
+        elif not (self._may_write or self._replicators.is_target_filled()):
             self._options.demand_consent(
                 f"the repair overwrites or brings back at least {counted(result.different, 'item')} of {place},"
                 " which may be the newer table"

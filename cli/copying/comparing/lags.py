@@ -4,19 +4,19 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from cli.client.endpoints import Timing
-from cli.client.follower_state import Phase, Row
+from cli.client.replicator_state import Phase, Row
 from cli.copying.following.options import Intervals
 
 DEFAULT_LAG_S: Final = 5.0
-"""The lag if neither a flag nor a follower tells it. It is what a follower may have and still be ready."""
-FOLLOWER_WAIT_S: Final = 120.0
-"""How long a follower may take to catch up with a look. A follower that needs longer is not fit to be compared."""
+"""The lag if neither a flag nor a replicator tells it. It is what a replicator may have and still be ready."""
+REPLICATOR_WAIT_S: Final = 120.0
+"""How long a replicator may take to catch up with a look. One that needs longer is not fit to be compared."""
 READ_STATE_S: Final = 0.25
-"""The time between two reads of the follower's state, which it stores once a second at most."""
+"""The time between two reads of the replicator's state, which it stores once a second at most."""
 
 
 class Behind(Exception):
-    """The follower has not caught up in time."""
+    """The replicator has not caught up in time."""
 
 
 class Lag(Protocol):
@@ -28,7 +28,7 @@ class Lag(Protocol):
     def has_passed(self, *, is_decisive: bool) -> bool:
         """Return whether they have arrived. Raises `Behind`, `CommandFailed` or `Stopped`.
 
-        With `is_decisive`, a key will be called different for it, so a follower's estimate is not enough.
+        With `is_decisive`, a key will be called different for it, so a replicator's estimate is not enough.
         """
 
 
@@ -49,22 +49,23 @@ class FixedLag:
         return self._now() >= self._until
 
 
-class FollowersLag:
-    """The lag of a follower, by the state that it stores.
+class ReplicatorsLag:
+    """The lag of a replicator, by the state that it stores.
 
-    The follower may run on another machine, so its times are compared only with each other. The first state that it
-    stores after `begin` has a time that is not before the look. The lag has passed when the follower is current up
-    to a second after that time, which a change may need to reach the stream. That is an estimate, because AWS
-    can hide a change behind empty pages. So a decisive wait goes on until the follower has confirmed the time.
+    The replicator may run on another machine, so its times are compared only with each other. The first state that
+    it stores after `begin` has a time that is not before the look. The lag has passed when the replicator is
+    current up to a second after that time, which a change may need to reach the stream. That is an estimate,
+    because AWS can hide a change behind empty pages. So a decisive wait goes on until the replicator has confirmed
+    the time.
 
-    If the follower has stopped, no write is on its way, and `DEFAULT_LAG_S` applies.
+    If the replicator has stopped, no write is on its way, and `DEFAULT_LAG_S` applies.
 
     Attributes:
-        has_stopped: Whether a wait has found that no follower is running.
+        has_stopped: Whether a wait has found that no replicator is running.
     """
 
     def __init__(self, read: Callable[[], Row | None], timing: Timing) -> None:
-        """Create it; `read` returns the follower's row."""
+        """Create it; `read` returns the replicator's row."""
         self.has_stopped = False
         self._read = read
         self._now = timing.monotonic_s
@@ -77,16 +78,16 @@ class FollowersLag:
         self._is_behind = False
 
     def begin(self) -> None:
-        """Begin to wait. A follower that is still behind an earlier look gets no further time."""
+        """Begin to wait. A replicator that is still behind an earlier look gets no further time."""
         self._otherwise.begin()
         row = self._running()
         if self._is_behind and row is not None and not self._has_reached_goal(row):
             return
         self._first_beat, self._goal, self._is_behind = self._beat, None, False
-        self._deadline = self._now() + FOLLOWER_WAIT_S
+        self._deadline = self._now() + REPLICATOR_WAIT_S
 
     def has_passed(self, *, is_decisive: bool) -> bool:
-        """Return whether the follower has applied what was written before `begin`."""
+        """Return whether the replicator has applied what was written before `begin`."""
         if self._is_behind:
             raise Behind
         if self._now() < self._read_at + READ_STATE_S:
@@ -108,7 +109,7 @@ class FollowersLag:
             if progress.current_at > self._current_at:  # it keeps up, however long its runs are
                 self._current_at, self._deadline = (
                     progress.current_at,
-                    self._now() + FOLLOWER_WAIT_S,
+                    self._now() + REPLICATOR_WAIT_S,
                 )
         self._is_behind = self._now() >= self._deadline
         return False
@@ -117,7 +118,7 @@ class FollowersLag:
         return self._goal is not None and row.state.progress.current_at >= self._goal
 
     def _running(self) -> Row | None:
-        """Return the row, unless its follower has stopped or has been silent for the length of its lease."""
+        """Return the row, unless its replicator has stopped or has been silent for the length of its lease."""
         row = self._read()
         self._read_at = self._now()
         if row is None or not row.holder or row.state.progress.phase is Phase.ENDED:

@@ -1,8 +1,8 @@
-"""Makes items of the target what they are at the source, beside a running follower. The source is only read.
+"""Makes items of the target what they are at the source, beside a running replicator. The source is only read.
 
 Reading the source and then writing the target is not safe. In between, the item may be deleted at the source, and
-the follower may pass that on. The write would then bring the item back for good. No condition on the target's item
-prevents it: an item that was missing looks the same after the follower has deleted it.
+the replicator may pass that on. The write would then bring the item back for good. No condition on the target's
+item prevents it: an item that was missing looks the same after the replicator has deleted it.
 
 So a repair has three steps:
 
@@ -11,9 +11,9 @@ So a repair has three steps:
 2. It reads the source's item.
 3. It puts that item, or deletes the target's, on the condition that the token is still there.
 
-A follower writes and deletes whole items, so each of its writes removes the mark. One that comes after step 1 makes
-step 3 fail, and stays. One that came before step 1 passed on a change that the source had before step 2, so step 3
-writes nothing older. The condition also makes a repeated or delayed step 3 harmless.
+A replicator writes and deletes whole items, so each of its writes removes the mark. One that comes after step 1
+makes step 3 fail, and stays. One that came before step 1 passed on a change that the source had before step 2, so
+step 3 writes nothing older. The condition also makes a repeated or delayed step 3 harmless.
 
 The application's own updates would keep the mark. So a guard ends the repair when a switch begins.
 

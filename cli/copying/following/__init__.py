@@ -1,11 +1,14 @@
 """`quorate copy --follow`: loads a table, then applies its stream to the copy until the switch.
 
-Read `follower.py` first, then `reader.py` and `lineage.py`.
+What does so for one table is a *replicator*. Flags, messages and the manual call it a follower, which in the code
+is Raft's word.
 
-    running.py          the command: several followers, signals, exit codes
+Read `replicator.py` first, then `reader.py` and `lineage.py`.
+
+    running.py          the command: several replicators, signals, exit codes
     display.py          progress in words
     metrics.py          progress for Prometheus
-    follower.py         one table's phases and threads
+    replicator.py       one table's phases and threads
     inspecting.py       the checks before the first write, and while it runs
     plans.py            the scan's pace, and what a run will read and cost (pure)
     scanning.py         the load by a paced scan
@@ -17,7 +20,7 @@ Read `follower.py` first, then `reader.py` and `lineage.py`.
     changes.py          records, and the writes that they come to (pure)
     applying.py         writes to the target under the lease
     unanswered.py       the keys of writes that may still arrive late
-    lease.py            what keeps a second follower out
+    lease.py            what keeps a second replicator out
     options.py          what the user can ask, and the intervals
-    failures.py         the reasons for which a follower stops
+    failures.py         the reasons for which a replicator stops
 """

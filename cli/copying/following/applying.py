@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Doubts, Key
 from cli.client.pacing import READ_UNIT_BYTES, Pace
+from cli.client.replicator_state import Doubts, Key
 from cli.client.writing import Writer, batches, delete_request, key_of_request, put_request
 from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
 from cli.copying.following.failures import ItemRefused

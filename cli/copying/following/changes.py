@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from cli.client.follower_state import Key
+from cli.client.replicator_state import Key
 from cli.client.writing import delete_request, put_request
 
 KeyValue: TypeAlias = frozenset[tuple[str, str | Decimal]]

@@ -1,11 +1,11 @@
-"""Puts the followers' progress into words, a line for each table."""
+"""Puts the replicators' progress into words, a line for each table."""
 
 from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
 from cli.base.progress import PROGRESS_S, ProgressLine
-from cli.client.follower_state import Phase, Progress
+from cli.client.replicator_state import Phase, Progress
 from datamodel.formatting import duration
 
 RATE_WINDOW_S: Final = 5.0

@@ -10,7 +10,7 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client import exports
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import ExportPosition, Identity, State
+from cli.client.replicator_state import ExportPosition, Identity, State
 from cli.client.writing import put_request
 from cli.copying.following.applying import Applier
 

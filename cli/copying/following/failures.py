@@ -1,4 +1,4 @@
-"""The reasons for which a follower stops. Each message says what the user can do."""
+"""The reasons for which a replicator stops. Each message says what the user can do."""
 
 from typing import Final
 
@@ -29,8 +29,8 @@ class ItemRefused(CommandFailed):
 
 
 class LeaseHeld(CommandFailed):
-    """Another follower writes to the table, or follows it in the other direction."""
+    """Another replicator writes to the table, or follows it in the other direction."""
 
 
 class LeaseLost(CommandFailed):
-    """Another follower has taken this one's place, or its state was removed."""
+    """Another replicator has taken this one's place, or its state was removed."""

@@ -1,4 +1,4 @@
-"""Looks at both tables before a follower writes, and again while it runs, and refuses what would lose data."""
+"""Looks at both tables before a replicator writes, and again while it runs, and refuses what would lose data."""
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -10,7 +10,7 @@ from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, are_replicas, keys_of, stream_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.exports import filter_of
-from cli.client.follower_state import (
+from cli.client.replicator_state import (
     Doubts,
     ExportPosition,
     HeldBack,
@@ -208,7 +208,7 @@ class Inspector:
     def check_direction(self) -> list[str]:
         """Check that the source is not itself filled from the target. Returns a warning if that cannot be known.
 
-        A follower checks again once it has its lease, so of two that start at once, at least one sees the other.
+        A replicator checks again once it has its lease, so of two that start at once, at least one sees the other.
         """
         there = describe(self._target, self._new)
         if there is None or self._options.is_skipping:

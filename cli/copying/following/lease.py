@@ -1,6 +1,6 @@
-"""The lease that keeps a second follower from a table. It is renewed by each write of the state.
+"""The lease that keeps a second replicator from a table. It is renewed by each write of the state.
 
-No two clocks are compared. A new follower watches the row for a whole lease, and takes it only if it has not
+No two clocks are compared. A new replicator watches the row for a whole lease, and takes it only if it has not
 changed. The holder writes items for three quarters of a lease after it *sent* its last successful renewal, so it
 has stopped before another can begin. Past that time `guard` holds each write back until a renewal succeeds.
 
@@ -14,7 +14,7 @@ from typing import Final
 
 from cli.base.failures import Stopped
 from cli.client.endpoints import Timing
-from cli.client.follower_state import Row, State, StateTable
+from cli.client.replicator_state import Row, State, StateTable
 from cli.copying.following.failures import LeaseHeld, LeaseLost
 from cli.copying.following.options import Intervals
 
@@ -27,7 +27,7 @@ GUARD_PAUSE_S: Final = 0.02
 def await_free(
     states: StateTable, name: str, timing: Timing, stop: threading.Event, look_s: float
 ) -> Row | None:
-    """Return a table's row once no follower holds it, which may take a lease. Raises `LeaseHeld` if one lives."""
+    """Return a table's row once no replicator holds it, which may take a lease. Raises `LeaseHeld` if one lives."""
     first = row = states.read(name)
     began_at = timing.monotonic_s()
     while first is not None and row is not None and row.holder:
@@ -42,7 +42,7 @@ def await_free(
 
 
 class Lease:
-    """One follower's lease on one table. One thread renews it, and any may call `guard`."""
+    """One replicator's lease on one table. One thread renews it, and any may call `guard`."""
 
     def __init__(
         self, name: str, timing: Timing, intervals: Intervals, stop: threading.Event

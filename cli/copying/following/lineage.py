@@ -14,7 +14,7 @@ import copy
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from cli.client.follower_state import ShardPosition
+from cli.client.replicator_state import ShardPosition
 from cli.copying.following.changes import Record
 
 OLDEST: Final = "0"

@@ -1,4 +1,4 @@
-"""Serves the followers' progress to Prometheus."""
+"""Serves the replicators' progress to Prometheus."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -9,8 +9,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import Phase, Progress
-from cli.copying.following.follower import Follower
+from cli.client.replicator_state import Phase, Progress
+from cli.copying.following.replicator import Replicator
 from runtime.settings.addresses import format_address, parse_listen
 
 _Figure = tuple[
@@ -27,12 +27,12 @@ _FIGURES: Final[tuple[_Figure, ...]] = (
 )
 
 
-class _Followers(Collector):
-    def __init__(self, followers: Mapping[str, Follower]) -> None:
-        self._followers = followers
+class _Replicators(Collector):
+    def __init__(self, replicators: Mapping[str, Replicator]) -> None:
+        self._replicators = replicators
 
     def collect(self) -> Iterator[Metric]:
-        tables = {name: each.progress() for name, each in self._followers.items()}
+        tables = {name: each.progress() for name, each in self._replicators.items()}
         for kind, name, text, read in _FIGURES:
             family = kind(f"quorate_follow_{name}", text, labels=["table"])
             for table, progress in tables.items():
@@ -43,16 +43,16 @@ class _Followers(Collector):
             yield family
         text = "Attempts that were repeated because a side throttled or did not answer."
         retries = CounterMetricFamily("quorate_follow_retries", text, labels=["table"])
-        for table, follower in self._followers.items():
-            retries.add_metric([table], follower.retries)
+        for table, replicator in self._replicators.items():
+            retries.add_metric([table], replicator.retries)
         yield retries
 
 
 @contextmanager
-def serve_metrics(address: str, followers: Mapping[str, Follower]) -> Iterator[str]:
+def serve_metrics(address: str, replicators: Mapping[str, Replicator]) -> Iterator[str]:
     """Serve at `HOST:PORT`, or at a bare port on loopback, and yield the URL. Raises `CommandFailed`."""
     registry = CollectorRegistry()
-    registry.register(_Followers(followers))
+    registry.register(_Replicators(replicators))
     try:
         host, port = parse_listen(f"127.0.0.1:{address}" if address.isdigit() else address)
         server, thread = start_http_server(port, host, registry)

@@ -1,4 +1,4 @@
-"""What the user can ask of a follower, and the intervals at which it works."""
+"""What the user can ask of a replicator, and the intervals at which it works."""
 
 import argparse
 from dataclasses import dataclass
@@ -7,10 +7,10 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Intervals:
-    """A follower's intervals, in seconds. Tests shorten them.
+    """A replicator's intervals, in seconds. Tests shorten them.
 
     Attributes:
-        lease_s: How long a new follower watches a silent one before it takes its place. It outlasts an election
+        lease_s: How long a new replicator watches a silent one before it takes its place. It outlasts an election
             at the target, and is still a short wait after `kill -9`.
         store_s: Between two writes of the state while items arrive. A crash repeats this much work.
         idle_store_s: The same while none arrive: each write costs money if the target is AWS.
@@ -22,8 +22,8 @@ class Intervals:
         check_s: Between two checks that both tables and the stream are still the same ones.
         settle_s: How long a change may take from its acknowledgement into the stream.
         siblings_s: How long the second child of a split may be listed after the first.
-        ready_lag_s: The most lag at which the follower is ready for the switch. Records' times are whole seconds
-            and idle shards are read once a second, so a follower that keeps up shows up to two.
+        ready_lag_s: The most lag at which the replicator is ready for the switch. Records' times are whole seconds
+            and idle shards are read once a second, so a replicator that keeps up shows up to two.
         retention_s: How long a stream keeps its records.
     """
 

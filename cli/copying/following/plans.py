@@ -1,4 +1,4 @@
-"""What a follower will read and write, at which pace, and about what AWS charges for it. Pure."""
+"""What a replicator will read and write, at which pace, and about what AWS charges for it. Pure."""
 
 import math
 from typing import Final, NamedTuple

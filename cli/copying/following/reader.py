@@ -18,7 +18,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final, NamedTuple
 
 from cli.client.endpoints import Endpoint, OnWait, Refused
-from cli.client.follower_state import ShardPosition
+from cli.client.replicator_state import ShardPosition
 from cli.copying.following.changes import Record
 from cli.copying.following.failures import Gap
 from cli.copying.following.lineage import Lineage

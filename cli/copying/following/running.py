@@ -1,4 +1,4 @@
-"""Runs `quorate copy --follow`: one follower for each table, with the display and the metrics."""
+"""Runs `quorate copy --follow`: one replicator for each table, with the display and the metrics."""
 
 import signal
 import threading
@@ -14,15 +14,15 @@ from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Phase, StateTable
+from cli.client.replicator_state import Phase, StateTable
 from cli.copying.following.display import Display
 from cli.copying.following.failures import LeaseHeld
-from cli.copying.following.follower import Follower, Watch
 from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
+from cli.copying.following.replicator import Replicator, Watch
 
 SHOW_S: Final = 0.5
-"""Between two looks at the followers' progress."""
+"""Between two looks at the replicators' progress."""
 
 
 def follow(
@@ -41,12 +41,12 @@ def follow(
     """Follow tables, given by their names at both sides, and return the exit code.
 
     It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_INTERRUPTED`
-    after a signal or the source's `stop`. `fail` gets the reasons. `watch` makes each follower's.
+    after a signal or the source's `stop`. `fail` gets the reasons. `watch` makes each replicator's.
     """
     is_terminal = out.isatty() and environment.get("TERM") != "dumb"
     display = Display(progress := ProgressLine(out, source.timing.monotonic_s, is_terminal))
-    followers = {
-        new: Follower(
+    replicators = {
+        new: Replicator(
             source,
             target,
             (old, new),
@@ -62,16 +62,16 @@ def follow(
             stack.enter_context(_stopping_on_signals(source.stop))
             stack.callback(progress.keep)
             # All tables are checked before any is written.
-            for name, follower in followers.items():
-                for line in follower.inspect():
+            for name, replicator in replicators.items():
+                for line in replicator.inspect():
                     display.say(name, line)
             if is_plan_only:
                 return 0
             if metrics:
                 from cli.copying.following.metrics import serve_metrics  # slow to import
 
-                display.say("metrics", stack.enter_context(serve_metrics(metrics, followers)))
-            failures = _run_all(followers, display, source)
+                display.say("metrics", stack.enter_context(serve_metrics(metrics, replicators)))
+            failures = _run_all(replicators, display, source)
     except CommandFailed as error:
         failures = [str(error)]
     except Stopped:
@@ -80,7 +80,7 @@ def follow(
         fail(failure)
     if failures:
         return 1
-    if all(each.progress().phase is Phase.ENDED for each in followers.values()):
+    if all(each.progress().phase is Phase.ENDED for each in replicators.values()):
         return 0
     fail("stopped; the same command resumes")
     return EXIT_INTERRUPTED
@@ -97,15 +97,17 @@ def forget(target: Endpoint, names: Sequence[str], options: Options, out: TextIO
         print(f"{printable(name)}: {done}", file=out)
 
 
-def _run_all(followers: Mapping[str, Follower], display: Display, source: Endpoint) -> list[str]:
-    """Run the followers to their ends, and return the messages of those that have failed."""
-    with ThreadPoolExecutor(len(followers)) as pool:
-        runs = {name: pool.submit(each.run) for name, each in followers.items()}
+def _run_all(
+    replicators: Mapping[str, Replicator], display: Display, source: Endpoint
+) -> list[str]:
+    """Run the replicators to their ends, and return the messages of those that have failed."""
+    with ThreadPoolExecutor(len(replicators)) as pool:
+        runs = {name: pool.submit(each.run) for name, each in replicators.items()}
         try:
             is_running = True
             while is_running:
                 is_running = bool(wait(runs.values(), SHOW_S).not_done)
-                tables = {name: each.progress() for name, each in followers.items()}
+                tables = {name: each.progress() for name, each in replicators.items()}
                 begun = {name: each for name, each in tables.items() if each.current_at}
                 display.show(begun, source.timing.monotonic_s())
         except BaseException:
@@ -121,7 +123,7 @@ def _run_all(followers: Mapping[str, Follower], display: Display, source: Endpoi
 
 
 def _stopping_on_signals(stop: threading.Event) -> AbstractContextManager[None]:
-    """Let Ctrl-C and SIGTERM set `stop`, so that followers store their positions and free their leases."""
+    """Let Ctrl-C and SIGTERM set `stop`, so that replicators store their positions and free their leases."""
 
     def on_signal(number: int, _frame: object) -> None:
         signal.signal(number, signal.SIG_DFL)  # a second one ends the process at once

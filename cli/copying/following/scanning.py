@@ -3,8 +3,8 @@
 from typing import Any
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Segment, State
 from cli.client.pacing import Pace
+from cli.client.replicator_state import Segment, State
 from cli.client.scanning import Scan
 from cli.client.writing import batches, put_request
 from cli.copying.following.applying import Applier

@@ -9,7 +9,7 @@ import msgspec
 from cli.base.failures import Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import ShardPosition
+from cli.client.replicator_state import ShardPosition
 from cli.copying.following.changes import Record
 from cli.copying.following.failures import START_OVER, StreamChanged
 from cli.copying.following.lineage import OLDEST, Listed

@@ -1,18 +1,18 @@
-"""The keys of a follower's writes that got no answer, or a server's error.
+"""The keys of a replicator's writes that got no answer, or a server's error.
 
 Such an attempt may wait in a gateway, and arrive after its repetition and after later changes of the same item. So
-the follower copies these items from the source once more: at the end of each drain, and for the last time when the
-attempt can no longer arrive.
+the replicator copies these items from the source once more: at the end of each drain, and for the last time when
+the attempt can no longer arrive.
 
 The keys are stored together with the positions, so a successor knows those of all writes before the positions. What
-a crashed follower has sent beyond them is stored nowhere, and the successor must assume the worst:
+a crashed replicator has sent beyond them is stored nowhere, and the successor must assume the worst:
 
 - If it was following, it has sent only changes that were made before its end. The successor reads these again, so
   it notes every key that it meets until it has drained the stream once.
 - If it was loading, it may have sent any item. That does harm only to an item that changes, so the successor notes
   the key of every change for as long as such a write can arrive.
 
-Keys that are lost for lack of room leave a mark in the state, for which the follower asks for a comparison.
+Keys that are lost for lack of room leave a mark in the state, for which the replicator asks for a comparison.
 """
 
 import threading
@@ -24,7 +24,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cli.client.endpoints import Timing
-from cli.client.follower_state import Doubts, Phase, Row
+from cli.client.replicator_state import Doubts, Phase, Row
 from cli.client.writing import key_of_request
 
 ARRIVAL_S_MAX: Final = 900.0
@@ -36,7 +36,7 @@ STORED_BYTES_MAX: Final = 50_000
 
 
 def inherited(row: Row, now_s: float, skew_s: float) -> Doubts:
-    """Return the doubts of a follower that takes a row over. Its clock may be `skew_s` ahead of the last one's."""
+    """Return the doubts of a replicator that takes over. Its clock may be `skew_s` ahead of the last one's."""
     state = row.state
     has_crashed = bool(row.holder) and not state.is_skipping
     doubts = state.doubts or Doubts(needs_comparison=has_crashed)
@@ -69,11 +69,11 @@ class Unanswered:
 
     @property
     def crashed_in(self) -> Phase | None:
-        """The phase in which an earlier follower has crashed, while the keys of all changes must be added."""
+        """The phase in which an earlier replicator has crashed, while the keys of all changes must be added."""
         return self._crashed_in if self._timing.now_s() <= self._crashed_until else None
 
     def note_drained(self) -> None:
-        """Note that the keys of all changes from before this follower's start have been added."""
+        """Note that the keys of all changes from before this replicator's start have been added."""
         with self._lock:
             if self._crashed_in is Phase.FOLLOWING:
                 self._crashed_in = None

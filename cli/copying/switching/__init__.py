@@ -1,4 +1,4 @@
-"""`quorate switch`: makes the tables that a follower fills the written ones, and turns the following round.
+"""`quorate switch`: makes the tables that a replicator fills the written ones, and turns the following round.
 
 The source is called the old side here, and the target the new side. The way back is a switch like any other.
 
@@ -7,7 +7,7 @@ The source is called the old side here, and the target the new side. The way bac
     pause.py         what is waited for and checked while the writers are stopped
     journal.py       what the switch notes about its steps, and where a second run goes on (pure)
     quiet.py         decides whether the writers have stopped (pure)
-    pairs.py         one table on both sides, with the followers of both directions
+    pairs.py         one table on both sides, with the replicators of both directions
     settings.py      checks permissions, and switches on the new stream
     late_writes.py   looks for writes that reach the old side after the switch
     stray_writes.py  goes on with that while the old side is followed back

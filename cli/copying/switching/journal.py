@@ -1,6 +1,7 @@
 """What a switch notes about its steps, and where a second run of it goes on. Pure.
 
-The notes lie in the followers' rows at the new side, one for each table. docs/understand/formats.md describes them.
+The notes lie in the replicators' rows at the new side, one for each table. docs/understand/formats.md describes
+them.
 """
 
 from collections.abc import Mapping
@@ -17,8 +18,8 @@ VERSION: Final = 1
 class Step(StrEnum):
     """The steps that are noted, in their order.
 
-    BEGUN: the writers may have been stopped, and the followers ended. The old side is still the written one.
-    SWITCHED: the point of no return. The followers have ended, and the clients may have been told to move.
+    BEGUN: the writers may have been stopped, and the replicators ended. The old side is still the written one.
+    SWITCHED: the point of no return. The replicators have ended, and the clients may have been told to move.
     MOVED: the clients have been told, and the command that moves them has succeeded.
     DONE: the new side's settings are set and the old side is watched, or what failed is reported.
     """
@@ -30,7 +31,7 @@ class Step(StrEnum):
 
 
 HOLD: Final = "a switch is unfinished"
-"""The note in the row of the way back, at the old side, while no follower may use it."""
+"""The note in the row of the way back, at the old side, while no replicator may use it."""
 _ORDER: Final = list(Step)
 
 

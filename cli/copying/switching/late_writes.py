@@ -1,6 +1,6 @@
-"""Looks for writes that reach the old side after its follower has ended. They are not at the new side.
+"""Looks for writes that reach the old side after its replicator has ended. They are not at the new side.
 
-The watch reads the old stream from the follower's last positions. It ends before following back begins, so every
+The watch reads the old stream from the replicator's last positions. It ends before following back begins, so every
 write is a stranger's. `stray_writes.py` goes on from there.
 """
 
@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing
 from typing import Final
 
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Key
+from cli.client.replicator_state import Key
 from cli.client.scanning import in_parallel
 from cli.copying.following.changes import KeyValue, Record, value_of
 from cli.copying.following.failures import Gap, StreamChanged
@@ -31,7 +31,7 @@ class _Watch:
     def __init__(self, old: Endpoint, pair: Pair, options: Options) -> None:
         state = pair.row.state
         self.reader = StreamReader(
-            old, state.stream_arn, state.shards, state.replay_from, options.follower
+            old, state.stream_arn, state.shards, state.replay_from, options.replicator
         )
         self._place = f"{pair.old_name} at {old.url}"
         self._writes = 0
@@ -83,7 +83,7 @@ def watch(old: Endpoint, pairs: Sequence[Pair], options: Options) -> list[str]:
         until = now() + seconds
         while now() < until and not watch.is_over:
             sleep(
-                old, max(0.0, min(watch.step(), until - now(), options.follower.intervals.look_s))
+                old, max(0.0, min(watch.step(), until - now(), options.replicator.intervals.look_s))
             )
 
     def findings(watch: _Watch) -> list[str]:

@@ -16,9 +16,9 @@ class Options:
         watch_s: How long the old side is watched for writes after the switch. Following back waits for it.
         compares_all: Whether whole tables are compared during the pause, instead of the keys that changed last.
         compares_sample: Whether only a sample is compared before the pause, instead of all items.
-        ignores_unanswered: Whether to commit although a write of a follower may still arrive.
+        ignores_unanswered: Whether to commit although a write of a replicator may still arrive.
         is_one_way: Whether the old side is left alone, and not followed back into.
-        follower: The options of the followers that this process runs.
+        replicator: The options of the replicators that this process runs.
     """
 
     timeout_s: float = 30.0
@@ -28,4 +28,4 @@ class Options:
     compares_sample: bool = False
     ignores_unanswered: bool = False
     is_one_way: bool = False
-    follower: following.Options = field(default_factory=following.Options)
+    replicator: following.Options = field(default_factory=following.Options)

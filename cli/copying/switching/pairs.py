@@ -1,4 +1,4 @@
-"""One table on both sides of a switch, and the followers of its two directions."""
+"""One table on both sides of a switch, and the replicators of its two directions."""
 
 import dataclasses
 import math
@@ -10,16 +10,16 @@ from typing import Final
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Doubts, Phase, Progress, Row, StateTable, identity_of
+from cli.client.replicator_state import Doubts, Phase, Progress, Row, StateTable, identity_of
 from cli.client.tables import describe
 from cli.copying.following.failures import LeaseHeld
-from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
+from cli.copying.following.replicator import Replicator
 from cli.copying.protections import Protections
 from cli.copying.switching import journal
 
 SKIPPING_LEASE_S: Final = 4.0
-"""The lease of the follower that only skips. It writes no item, and after a crash stopped writers wait for it."""
+"""The lease of the replicator that only skips. It writes no item, and after a crash stopped writers wait for it."""
 UNANSWERED: Final = (
     "writes of the follower had no answer."
     " For 15 minutes, one could still arrive and undo a client's write"
@@ -27,9 +27,9 @@ UNANSWERED: Final = (
 
 
 class Direction:
-    """The following of one table one way. The switch talks to its follower only through the row at the target.
+    """The following of one table one way. The switch talks to its replicator only through the row at the target.
 
-    That follower is usually another process. Where the switch needs one of its own, it runs in a thread.
+    That replicator is usually another process. Where the switch needs one of its own, it runs in a thread.
 
     Attributes:
         name: The table's name at the target.
@@ -39,49 +39,51 @@ class Direction:
         self.name = names[1]
         self._source, self._target, self._names = source, target, names
         self._stop = threading.Event()
-        self._follower: Follower | None = None
+        self._replicator: Replicator | None = None
         self._thread: threading.Thread | None = None
         self._failure: BaseException | None = None
 
     @property
     def is_running_here(self) -> bool:
-        """Whether a follower runs in a thread of this process."""
+        """Whether a replicator runs in a thread of this process."""
         return self._thread is not None and self._thread.is_alive()
 
     def start(self, options: Options) -> None:
-        """Run a follower in a thread, until `stop`."""
+        """Run a replicator in a thread, until `stop`."""
         assert not self.is_running_here, "one follower for each direction"
-        # A follower that fails sets its endpoints' event, which must not stop the switch's own requests.
+        # A replicator that fails sets its endpoints' event, which must not stop the switch's own requests.
         self._stop = threading.Event()
         source, target = (
             each.with_retries(math.inf, stop=self._stop) for each in (self._source, self._target)
         )
-        follower = self._follower = Follower(source, target, self._names, options, lambda _: None)
+        replicator = self._replicator = Replicator(
+            source, target, self._names, options, lambda _: None
+        )
 
         def run() -> None:
             try:
                 with suppress(Stopped):
-                    follower.run()
+                    replicator.run()
             except BaseException as error:  # noqa: BLE001 - `check` raises it in the switch's thread
                 self._failure = error
 
-        self._thread = threading.Thread(target=run, name=f"follower of {self.name}", daemon=True)
+        self._thread = threading.Thread(target=run, name=f"replicator of {self.name}", daemon=True)
         self._thread.start()
 
     def progress(self) -> Progress:
-        """Return how far the follower in this process is, or raise what has made it fail."""
+        """Return how far the replicator in this process is, or raise what has made it fail."""
         self.check()
-        assert self._follower is not None, "it has been started"
-        return self._follower.progress()
+        assert self._replicator is not None, "it has been started"
+        return self._replicator.progress()
 
     def check(self) -> None:
-        """Raise, once, what has made the follower in this process fail."""
+        """Raise, once, what has made the replicator in this process fail."""
         failure, self._failure = self._failure, None
         if failure is not None:
             raise failure
 
     def stop(self) -> None:
-        """Have the follower in this process store its positions and free the lease, and wait for that."""
+        """Have the replicator in this process store its positions and free the lease, and wait for that."""
         self._stop.set()
         if self._thread is not None:
             self._thread.join()
@@ -143,17 +145,17 @@ class Pair:
 
     @property
     def is_ending(self) -> bool:
-        """Whether the follower has been asked to end, or has ended."""
+        """Whether the replicator has been asked to end, or has ended."""
         return self.row.is_end_asked or self.row.state.progress.phase is Phase.ENDED
 
     @property
     def has_ended(self) -> bool:
-        """Whether the follower has ended, and waits for no answer."""
+        """Whether the replicator has ended, and waits for no answer."""
         return self.row.state.progress.phase is Phase.ENDED and not self.row.holder
 
     @property
     def has_unanswered_writes(self) -> bool:
-        """Whether a write of a follower may still arrive at the new side. See `following/unanswered.py`."""
+        """Whether a write of a replicator may still arrive at the new side. See `following/unanswered.py`."""
         doubts = self.row.state.doubts or Doubts()
         return bool(doubts.keys or doubts.has_more_keys or doubts.crashed_in or self.row.suspects)
 
@@ -166,8 +168,8 @@ class Pair:
             )
 
     def look(self, new: Endpoint, options: Options) -> Row:
-        """Read the row again. If no follower seems to run, start one here."""
-        # `is_held` compares two machines' clocks. If it errs, the lease keeps the second follower out.
+        """Read the row again. If no replicator seems to run, start one here."""
+        # `is_held` compares two machines' clocks. If it errs, the lease keeps the second replicator out.
         with suppress(LeaseHeld):
             self.forward.check()
         self.row = read_row(new, self.new_name)

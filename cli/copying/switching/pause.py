@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Key, StateTable
+from cli.client.replicator_state import Key, StateTable
 from cli.client.scanning import in_parallel
 from cli.copying.comparing import comparison, results
 from cli.copying.following.changes import value_of
@@ -15,7 +15,7 @@ from cli.copying.switching.pairs import Pair, read_row
 from cli.copying.switching.quiet import Quiet
 
 LOOK_S: Final = 0.1
-"""Between two looks at the followers' rows. The pause grows by half of it for each thing that it waits for."""
+"""Between two looks at the replicators' rows. The pause grows by half of it for each thing that it waits for."""
 COMPARISONS: Final = 3
 """How often keys are compared before they count as different. An item that has just expired by a server's clock may
 not have by ours."""
@@ -93,7 +93,7 @@ class Pause:
         self._say = say
         self._timing = new.timing
         # A person may have taken long to stop the writers.
-        self._for_all(lambda pair: pair.look(self._new, options.follower))
+        self._for_all(lambda pair: pair.look(self._new, options.replicator))
         self._began_at = self._timing.monotonic_s()
         self._until = self._began_at + options.timeout_s
         self._quiets = {pair: Quiet(options.quiet_s, pair.writes, self._began_at) for pair in pairs}
@@ -107,7 +107,7 @@ class Pause:
         return self._timing.monotonic_s() - self._began_at
 
     def run(self) -> None:
-        """Return when the new side has every write, and no follower runs in either direction.
+        """Return when the new side has every write, and no replicator runs in either direction.
 
         Raises:
             CommandFailed: That cannot be shown in time, or is not so.
@@ -127,7 +127,7 @@ class Pause:
                 self._is_skipped, lambda pair: f"{pair.new_name}: the way back is not ready"
             )
             self._for_all(lambda pair: self._compare_written_at_new(pair, compared[pair]))
-        self._end_followers()
+        self._end_replicators()
 
     def _for_all(self, work: Callable[[Pair], _T]) -> list[_T]:
         return for_all(self._pairs, work, self._new)
@@ -136,7 +136,7 @@ class Pause:
         await_all(self._pairs, is_done, self._new, self._until, failure)
 
     def _is_quiet(self, pair: Pair) -> bool:
-        row, quiet = pair.look(self._new, self._options.follower), self._quiets[pair]
+        row, quiet = pair.look(self._new, self._options.replicator), self._quiets[pair]
         now = self._timing.monotonic_s()
         had_writer = quiet.has_seen_writer
         quiet.see(now, pair.writes, is_drained=row.state.drained == self._tokens.get(pair))
@@ -148,7 +148,7 @@ class Pause:
             quiet.asked(now)
             self._tokens[pair] = StateTable(self._new).ask_to_drain(pair.new_name)
             if not self._options.is_one_way:
-                # Both drains run at once. If this one is the proof, the follower has made its last write.
+                # Both drains run at once. If this one is the proof, the replicator has made its last write.
                 self._back_tokens[pair] = StateTable(self._old).ask_to_drain(pair.old_name)
         return quiet.is_quiet
 
@@ -163,7 +163,7 @@ class Pause:
         )
 
     def _is_skipped(self, pair: Pair) -> bool:
-        """Return whether the positions for the way back lie behind what the follower has copied."""
+        """Return whether the positions for the way back lie behind what the replicator has copied."""
         pair.back.check()
         return read_row(self._old, pair.old_name).state.drained == self._back_tokens[pair]
 
@@ -180,7 +180,7 @@ class Pause:
         Raises `CommandFailed` if any differ.
         """
         options = comparison.Options(
-            parallel=self._options.follower.parallel,
+            parallel=self._options.replicator.parallel,
             lag_s=0,
             expiries=pair.expiries,
             gets_time_to_live=True,
@@ -201,17 +201,17 @@ class Pause:
             " quorate compare --repair"
         )
 
-    def _end_followers(self) -> None:
-        """End the followers of both directions, and wait until none has a write or a read under way.
+    def _end_replicators(self) -> None:
+        """End the replicators of both directions, and wait until none has a write or a read under way.
 
-        A follower that still ran could apply an expiry of the old side to an item that a client has renewed, or
+        A replicator that still ran could apply an expiry of the old side to an item that a client has renewed, or
         skip a client's write.
         """
         self._for_all(self._check_still)
         self._for_all(lambda pair: StateTable(self._new).ask_to_end(pair.new_name))
 
         def has_ended(pair: Pair) -> bool:
-            pair.look(self._new, self._options.follower)
+            pair.look(self._new, self._options.replicator)
             return pair.has_ended
 
         self._await(has_ended, lambda pair: f"the follower of {pair.new_name} does not end")
@@ -224,7 +224,7 @@ class Pause:
     def _check_still(self, pair: Pair) -> None:
         """Raise `CommandFailed` if a write has arrived since the stream was found quiet, or may yet arrive."""
         if not pair.has_ended:
-            pair.look(self._new, self._options.follower)
+            pair.look(self._new, self._options.replicator)
         if pair.writes != self._quiets[pair].writes:
             raise CommandFailed(
                 f"{pair.old_name} at {self._old.url} is still being written: a write arrived after it had been"

@@ -3,7 +3,7 @@
     step       what it does                                                       who may write meanwhile
     inspect    reads the rows, and takes back an earlier run that did not commit  the old side
     prepare    checks, protects the new table, reads its stream for the way back  the old side
-    pause      stops the writers, drains, compares, ends the followers            nobody should; the old side can
+    pause      stops the writers, drains, compares, ends the replicators            nobody should; the old side can
     commit     one conditional write turns the note BEGUN into SWITCHED           from then on, the new side
     move       tells the clients                                                  the new side
     finish     turns on time to live, watches the old side, frees the way back    the new side
@@ -14,10 +14,10 @@ Invariants:
   this run's BEGUN there, on that condition. So at most one of them happens, even if a request arrives late or a
   second run has taken over.
 - No side is named as the written one before that is known. After a commit without an answer, neither is.
-- Before the commit no write to the old side is lost: its stream keeps what an ended follower has not read.
-- At the commit, no follower runs in either direction. The stored positions for the way back precede every write of
-  a client at the new side.
-- At the commit, no write of a follower can still arrive, unless the user has waived that.
+- Before the commit no write to the old side is lost: its stream keeps what an ended replicator has not read.
+- At the commit, no replicator runs in either direction. The stored positions for the way back precede every write
+  of a client at the new side.
+- At the commit, no write of a replicator can still arrive, unless the user has waived that.
 - Each step after the commit can be repeated.
 """
 
@@ -32,7 +32,7 @@ from msgspec.structs import replace
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import StateTable
+from cli.client.replicator_state import StateTable
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
@@ -45,14 +45,14 @@ from cli.copying.switching.pairs import UNANSWERED, Pair, read_row, unfinished_o
 from cli.copying.switching.pause import Pause, await_all, for_all, sleep
 
 READY_S: Final = 600.0
-"""How long the followers get to become ready. The writers are still running, so nobody waits but the operator."""
+"""How long the replicators get to become ready. The writers are still running, so nobody waits but the operator."""
 UNANSWERED_S: Final = 2 * ARRIVAL_S_MAX + READY_S
 """How long unanswered writes are waited out. A crash in a load leaves keys in doubt for two periods."""
 UNANSWERED_LOOK_S: Final = 1.0
 QUICK_DRAIN_S: Final = 5.0
 """A drain that takes longer is timed once more."""
 ENDING_S: Final = 2.0
-"""About what the pause takes after the last drain, to compare keys and end the followers, between continents."""
+"""About what the pause takes after the last drain, to compare keys and end the replicators, between continents."""
 GIVE_UP_S: Final = 5.0
 """How long a request is repeated while the switch is given up. Stopped writers wait for the first one."""
 
@@ -166,7 +166,7 @@ class Switch:
                 self.written = Written.NEW
 
     def take_back(self) -> bool:
-        """Let the followers go on after a switch that was given up. Returns whether one had ended.
+        """Let the replicators go on after a switch that was given up. Returns whether one had ended.
 
         Raises `CommandFailed`. The next run then does it.
         """
@@ -178,7 +178,7 @@ class Switch:
         return self._reopen(self._impatient(self._new))
 
     def close(self) -> None:
-        """Stop the followers that run in this process."""
+        """Stop the replicators that run in this process."""
         for pair in self._pairs:
             pair.back.stop()
             pair.forward.stop()
@@ -193,7 +193,7 @@ class Switch:
         if reached is not None and reached.step in (Step.SWITCHED, Step.MOVED):
             self.written = Written.NEW  # known even if the old side does not answer
         self._pairs = [
-            Pair(self._old, self._new, each, rows[each[1]], self._options.follower.leave_out)
+            Pair(self._old, self._new, each, rows[each[1]], self._options.replicator.leave_out)
             for each in self._names
         ]
         if reached is not None and reached.step is not Step.BEGUN:
@@ -233,13 +233,17 @@ class Switch:
         old, states = self._old, StateTable(self._old)
         try:
             await_free(
-                states, pair.old_name, old.timing, old.stop, self._options.follower.intervals.look_s
+                states,
+                pair.old_name,
+                old.timing,
+                old.stop,
+                self._options.replicator.intervals.look_s,
             )
         except LeaseHeld:
             raise Superseded from None
 
     def _reopen(self, new: Endpoint) -> bool:
-        """Clear the notes, and take the followers' ends back. Returns whether there was one."""
+        """Clear the notes, and take the replicators' ends back. Returns whether there was one."""
         for pair in self._pairs:
             self._swap(new, pair, "")
         ending = []
@@ -249,15 +253,15 @@ class Switch:
                 ending.append(pair)
 
         def is_reopened(pair: Pair) -> bool:
-            # A follower that was asked to end may have seen that, so its end is waited for.
+            # A replicator that was asked to end may have seen that, so its end is waited for.
             pair.row = read_row(new, pair.new_name)
             if pair.has_ended:
                 StateTable(new).reopen(pair.new_name, pair.row)
             elif pair.is_ending:
-                pair.look(new, self._options.follower)
+                pair.look(new, self._options.replicator)
             return not pair.is_ending
 
-        # A dead follower's lease is waited out twice: until it looks dead, and by its successor.
+        # A dead replicator's lease is waited out twice: until it looks dead, and by its successor.
         lease_s = max(pair.row.lease_s for pair in self._pairs)
         until = new.timing.monotonic_s() + self._options.timeout_s + 2 * lease_s
         await_all(
@@ -287,7 +291,7 @@ class Switch:
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:
-            is_left_out = Setting.STREAM in self._options.follower.leave_out
+            is_left_out = Setting.STREAM in self._options.replicator.leave_out
             view = "" if is_left_out else pair.row.state.held_back.stream
             if view or self.has_way_back:
                 # On before the clients come, so that their first write is in it.
@@ -296,7 +300,7 @@ class Switch:
                 )
                 if self.has_way_back:
                     since = max(self._new.timing.now_s(), created_at)
-                    pair.start_skipping(since, self._options.follower)
+                    pair.start_skipping(since, self._options.replicator)
             pair.protections.refuse(
                 pair.protections.carry(settings.BEFORE_PAUSE, self._sayer(pair))
             )
@@ -306,12 +310,12 @@ class Switch:
                 StateTable(self._old).set_note(pair.old_name, HOLD)
 
     def _wait_out_unanswered(self) -> None:
-        """Return when no write that a follower has sent can still arrive. Stopped writers are not kept waiting."""
+        """Return when no write of a replicator can still arrive. Stopped writers are not kept waiting."""
         new = self._new
         until = new.timing.monotonic_s() + (0 if self.may_be_paused else UNANSWERED_S)
         told: set[Pair] = set()
         while not self._options.ignores_unanswered:
-            for_all(self._pairs, lambda pair: pair.look(new, self._options.follower), new)
+            for_all(self._pairs, lambda pair: pair.look(new, self._options.replicator), new)
             waiting = [pair for pair in self._pairs if pair.has_unanswered_writes]
             if not waiting:
                 return
@@ -326,14 +330,14 @@ class Switch:
             sleep(new, UNANSWERED_LOOK_S)
 
     def _drain(self) -> float:
-        """Have all followers drain, and wait until they are ready. Returns the seconds that this took."""
+        """Have all replicators drain, and wait until they are ready. Returns the seconds that this took."""
         new, began_at = self._new, self._new.timing.monotonic_s()
-        # The answer shows that `is_ready` is not the last word of a dead follower, and that drains work.
+        # The answer shows that `is_ready` is not the last word of a dead replicator, and that drains work.
         asked = for_all(self._pairs, lambda pair: StateTable(new).ask_to_drain(pair.new_name), new)
         tokens = dict(zip(self._pairs, asked, strict=True))
 
         def is_ready(pair: Pair) -> bool:
-            state = pair.look(new, self._options.follower).state
+            state = pair.look(new, self._options.replicator).state
             return state.drained == tokens[pair] and state.progress.is_ready
 
         self._await(is_ready, "the follower")
@@ -342,7 +346,7 @@ class Switch:
     def _time_the_pause(self) -> None:
         """Say how long the writers will wait, and refuse if a drain alone outlasts the timeout."""
         options = self._options
-        # The first drain may have waited for a follower to start or to catch up.
+        # The first drain may have waited for a replicator to start or to catch up.
         if (drain_s := self._drain()) > QUICK_DRAIN_S:
             drain_s = min(drain_s, self._drain())
         if options.quiet_s + drain_s > options.timeout_s:

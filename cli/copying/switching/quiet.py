@@ -1,13 +1,13 @@
-"""Decides from a follower's count of writes whether the writers of a table have stopped. Pure."""
+"""Decides from a replicator's count of writes whether the writers of a table have stopped. Pure."""
 
 from dataclasses import dataclass
 
 
 @dataclass(slots=True)
 class Quiet:
-    """Watches one follower until a table's stream has been quiet for `quiet_s`.
+    """Watches one replicator until a table's stream has been quiet for `quiet_s`.
 
-    A follower answers a drain when it has applied what was written before the asking. One answer is not enough:
+    A replicator answers a drain when it has applied what was written before the asking. One answer is not enough:
     a writer may be between two writes, and AWS may show a record late. So the stream counts as quiet only when the
     count of writes has stood still for `quiet_s`, and a drain that was asked after that has found nothing new.
 
@@ -33,7 +33,7 @@ class Quiet:
     _has_drained: bool = False
 
     def see(self, now: float, writes: int, *, is_drained: bool) -> None:
-        """Note the follower's count, and whether it has answered the drain that is under way."""
+        """Note the replicator's count, and whether it has answered the drain that is under way."""
         if writes != self.writes:
             self.writes, self.changed_at, self.is_quiet = writes, now, False
             self.has_seen_writer = self._has_drained
@@ -42,7 +42,7 @@ class Quiet:
             self.asked_at, self._has_drained = None, True
 
     def should_ask(self, now: float) -> bool:
-        """Whether to ask for a drain now. The first one only hurries the follower; later ones can be the proof."""
+        """Whether to ask for a drain now. The first only hurries the replicator; later ones can be the proof."""
         if self.is_quiet:
             return False
         proof_from = self.changed_at + self.quiet_s

@@ -9,9 +9,9 @@ from typing import Final
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
-from cli.client.follower_state import Phase
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
+from cli.client.replicator_state import Phase
 from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
@@ -44,7 +44,7 @@ def check(
     if pair.protections.check([Setting.TIME_TO_LIVE]):
         for warning in settings.check_may_expire(new, pair.new_name, pair.expiries[0]):
             say(warning)
-    # The old table may have its stream only for the follower's sake.
+    # The old table may have its stream only for the replicator's sake.
     streams = [Setting.STREAM] if pair.row.state.held_back.stream else []
     if gaps := pair.protections.check([*settings.BEFORE_PAUSE, *streams]):
         say(f"will get before the pause: {', '.join(each.what for each in gaps)}")
@@ -68,7 +68,7 @@ def no_way_back(refusal: Refused) -> CommandFailed:
 
 def _check_way_back(old: Endpoint, new: Endpoint, pair: Pair, options: Options) -> None:
     """Refuse to follow what the clients write back into a table that more callers can read."""
-    back = Protections(new, old, (pair.new_name, pair.old_name), options.follower.leave_out)
+    back = Protections(new, old, (pair.new_name, pair.old_name), options.replicator.leave_out)
     gaps = back.gaps(each for each in GUARDS if each is not Setting.TAGS)
     if gaps := [each for each in gaps if each.obstacle]:
         raise CommandFailed(
@@ -124,7 +124,7 @@ def compare_first(
         *(SAVED_UNITS // 4 + SAMPLE_S * default_units(each, "Read") for each in tables),
     )
     wishes = comparison.Options(
-        parallel=options.follower.parallel,
+        parallel=options.replicator.parallel,
         is_sparing=True,
         expiries=pair.expiries,
         gets_time_to_live=True,

@@ -83,7 +83,7 @@ def _run(
         compares_sample=flags.compare_first == "sample",
         ignores_unanswered=flags.ignore_unanswered,
         is_one_way=flags.one_way,
-        follower=following.Options(
+        replicator=following.Options(
             parallel=flags.parallel, empty_pages=flags.empty_pages, leave_out=tuple(flags.leave_out)
         ),
     )
@@ -114,7 +114,7 @@ def _run(
             new,
             old,
             back,
-            options.follower,
+            options.replicator,
             out,
             complain,
             environment,
@@ -170,7 +170,7 @@ def switch(
 
 
 def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[str], None]) -> None:
-    """Resume the writers, and then let the followers go on. A failure of one does not prevent the other."""
+    """Resume the writers, and then let the replicators go on. A failure of one does not prevent the other."""
     try:
         if procedure.may_be_paused:
             clients.resume()

@@ -20,7 +20,7 @@ BEFORE_PAUSE: Final = tuple(
     each for each in Setting if each not in (Setting.STREAM, Setting.TIME_TO_LIVE)
 )
 """The settings that the new table has before the writers stop. `await_stream` switches its stream on, and its time
-to live would delete items that the follower still writes."""
+to live would delete items that the replicator still writes."""
 _ALREADY_OFF: Final = "already disabled"
 
 
@@ -39,7 +39,7 @@ def check_usable(table: Mapping[str, Any], url: str) -> None:
 
 
 def check_may_write(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
-    """Show that a follower may write to a table, by deleting an item that it does not have.
+    """Show that a replicator may write to a table, by deleting an item that it does not have.
 
     Deleting an absent item changes nothing, and leaves no record in the stream.
     """
@@ -107,7 +107,7 @@ def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], 
                 stream = endpoint.streams().call("DescribeStream", request)["StreamDescription"]
             except Refused as refusal:
                 if refusal.code == "AccessDeniedException":
-                    return 0.0  # only a way back reads the stream, and its follower then fails before the pause
+                    return 0.0  # only a way back reads the stream, and its replicator then fails before the pause
                 if refusal.code != "ResourceNotFoundException":
                     raise
                 stream = {}  # AWS may not find a stream that it has just begun

@@ -1,13 +1,13 @@
-"""Watches the old side's stream while it is followed back, for writes that are not the follower's.
+"""Watches the old side's stream while it is followed back, for writes that are not the replicator's.
 
-Such a write is not at the new side, where the clients are. The follower tells the watch of each write before it
-sends it, so a record with another image is a stranger's, even if the follower has overwritten that item since.
+Such a write is not at the new side, where the clients are. The replicator tells the watch of each write before it
+sends it, so a record with another image is a stranger's, even if the replicator has overwritten that item since.
 
-Some records cannot be judged so: those of a stream without new images, and those from before this follower began.
+Some records cannot be judged so: those of a stream without new images, and those from before this replicator began.
 Their keys are compared on both sides instead. The stored positions stay before a stray write, so each later run
 compares its key, and fails too while the sides differ there.
 
-The positions are a row of the followers' state table at the old side. docs/understand/formats.md describes it.
+The positions are a row of the replicators' state table at the old side. docs/understand/formats.md describes it.
 """
 
 import math
@@ -23,8 +23,8 @@ from msgspec.structs import replace
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Key, Row, ShardPosition, StateTable
 from cli.client.keys import key_text
+from cli.client.replicator_state import Key, Row, ShardPosition, StateTable
 from cli.copying.comparing import comparison, results
 from cli.copying.comparing.canonical import canonical_item, digest_of
 from cli.copying.comparing.reading import BATCH_KEYS, Table
@@ -74,7 +74,7 @@ def _row_key(name: str) -> str:
 
 
 def hand_over(old: Endpoint, pair: Pair) -> None:
-    """Let the watch of the way back begin where the forward follower has ended. Raises `CommandFailed`."""
+    """Let the watch of the way back begin where the forward replicator has ended. Raises `CommandFailed`."""
     state, way_back = pair.row.state, read_row(old, pair.old_name).state.replay_from
     position = _Position(
         way_back, state.stream_arn, state.shards, state.replay_from, old.timing.now_s()
@@ -88,7 +88,7 @@ def _mark(members: Mapping[str, Members], *, is_deletion: bool) -> bytes:
 
 
 class StrayWrites:
-    """The watch of one table, as a follower's `Watch`. Its source is the new side, and its target the old one."""
+    """The watch of one table, as a replicator's `Watch`. Its source is the new side, and its target the old one."""
 
     def __init__(
         self, source: Endpoint, target: Endpoint, names: tuple[str, str], options: Options
@@ -104,7 +104,7 @@ class StrayWrites:
         self._strays: dict[KeyValue, Key] = {}
 
     def begin(self, row: Row) -> bool:
-        """Return whether a switch has left a watch for the follower that takes this row over."""
+        """Return whether a switch has left a watch for the replicator that takes this row over."""
         states = StateTable(self._target.with_retries(math.inf, stop=self._source.stop))
         if not (text := states.read_text(_row_key(self._names[1]))):
             return False
@@ -119,12 +119,12 @@ class StrayWrites:
         if position.way_back != row.state.replay_from:
             return False
         self._position, self._unknown_until = position, position.reported_until
-        if not row.state.is_skipping:  # else no follower has written yet
+        if not row.state.is_skipping:  # else no replicator has written yet
             self._allow_unknown(row.stored_at + (row.lease_s if row.holder else 0.0))
         return True
 
     def note(self, batch: list[msgspec.Raw]) -> None:
-        """Note writes that the follower is about to send. Any thread may call it."""
+        """Note writes that the replicator is about to send. Any thread may call it."""
         requests = [msgspec.json.decode(each) for each in batch]
         marks = [
             _mark(each["PutRequest"]["Item"], is_deletion=False)
@@ -230,7 +230,7 @@ class StrayWrites:
             self._strays[value_of(key)] = key
 
     def _take(self, mark: bytes) -> bool:
-        """Return whether the follower has sent this write. Each explains one record."""
+        """Return whether the replicator has sent this write. Each explains one record."""
         with self._lock:
             count, sent_at = self._own.pop(mark, (0, 0.0))
             if count > 1:
@@ -243,7 +243,7 @@ class StrayWrites:
             self._own = {mark: each for mark, each in self._own.items() if each[1] >= at}
 
     def _allow_unknown(self, until: float) -> None:
-        # Records have the old side's time, which may differ from a follower's by as much.
+        # Records have the old side's time, which may differ from a replicator's by as much.
         self._unknown_until = max(self._unknown_until, until + self._options.intervals.ready_lag_s)
 
     def _blind(self, reason: str) -> CommandFailed:

@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from cli.client.follower_state import Phase
+from cli.client.replicator_state import Phase
 from cli.copying.following.failures import LeaseLost
 from cli.copying.following.options import Options
 from tests.support.awkward_source import Quirks
@@ -149,7 +149,7 @@ def _suffer(fault, move, application, random):
     phases = []
 
     def fire(life):
-        progress = life.follower.progress()
+        progress = life.replicator.progress()
         if not fault.endswith(("kill", "stop")) and not progress.current_at:
             return False  # it has no lease to lose yet, and would not wait for a side
         phases.append(progress.phase if progress.current_at else "starting")
@@ -170,13 +170,13 @@ def _suffer(fault, move, application, random):
     life = move.start(fuse)
     move.wait(fuse.has_fired.is_set, f"the follower meets the fault: {fault}")
     if fault == "pause":
-        _outlast_a_paused_follower(life, move, application)
+        _outlast_a_paused_replicator(life, move, application)
     elif fault.endswith("away"):
         application.write(50)
         move.clock.advance(HOUR_S)
         application.write(50)
-        retries = life.follower.retries
-        move.wait(lambda: life.follower.retries > retries, "it tries again after an hour")
+        retries = life.replicator.retries
+        move.wait(lambda: life.replicator.retries > retries, "it tries again after an hour")
         move.source.go_away(0)
         move.target.go_away(0)
         move.drain()
@@ -185,7 +185,7 @@ def _suffer(fault, move, application, random):
     return phases[0]
 
 
-def _outlast_a_paused_follower(paused, move, application):
+def _outlast_a_paused_replicator(paused, move, application):
     """A successor takes the lease and catches up. Then the old images of the paused follower reach the target."""
     application.write(100)
     move.start()

@@ -59,7 +59,7 @@ def test_an_hour_of_trouble_at_the_source_is_reported_and_loses_nothing(
         move.table.stream.split()
         move.clock.advance(HOUR_S)
         write(2)
-        assert not life.follower.progress().is_ready
+        assert not life.replicator.progress().is_ready
         move.source.quirks = Quirks()
         move.source.go_away(0)
         sign_with("ASIANEW")

@@ -15,10 +15,10 @@ from cli.client.pacing import Pace
 from cli.copying.following import applying
 from cli.copying.following.changes import writes_of
 from cli.copying.following.failures import Gap
-from cli.copying.following.follower import Follower
 from cli.copying.following.inspecting import Inspector
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.reader import StreamReader
+from cli.copying.following.replicator import Replicator
 from cli.copying.following.stream import TRIMMED, Page, Stream
 from tests.simulation.patching import mutated, nothing, rewritten
 from tests.support.awkward_source import FRIENDLY
@@ -193,7 +193,7 @@ def _after(owner, name, change):
 
 
 def _following_first():
-    load = Follower._run_load
+    load = Replicator._run_load
 
     def follow_and_load(self, table, applier):
         state = self._current
@@ -205,7 +205,7 @@ def _following_first():
         self._change(shards=reader.positions())
         load(self, table, applier)
 
-    return Follower, "_run_load", follow_and_load
+    return Replicator, "_run_load", follow_and_load
 
 
 def _by_time(records):

@@ -12,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from cli.client import choosing
-from cli.client.follower_state import HeldBack, Phase, Progress, State, StateTable, identity_of
+from cli.client.replicator_state import HeldBack, Phase, Progress, State, StateTable, identity_of
 from cli.client.tables import describe
 from cli.copying.switching import journal
 from cli.local.cluster_file import ClusterFile, ProcessEntry

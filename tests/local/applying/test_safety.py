@@ -8,9 +8,9 @@ from contextlib import closing
 import pytest
 
 from cli.client.choosing import endpoint_of
-from cli.client.follower_state import StateTable
-from cli.copying.following.follower import Follower
+from cli.client.replicator_state import StateTable
 from cli.copying.following.options import Options
+from cli.copying.following.replicator import Replicator
 from cli.main import main
 from tests.cluster.harness import wait_until
 from tests.local.applying.templates import (
@@ -202,10 +202,10 @@ def test_a_table_that_a_follower_fills_gets_no_time_to_live(db, client, apply, c
     )
     stop = threading.Event()
     sides = [endpoint_of(side, db.endpoint, None, None, {}, stop) for side in ("from", "to")]
-    follower = Follower(*sides, ("source", "orders"), Options(), lambda _: None)
+    replicator = Replicator(*sides, ("source", "orders"), Options(), lambda _: None)
     states = StateTable(sides[1])
     with closing(sides[0]), closing(sides[1]), ThreadPoolExecutor(1) as pool:
-        running = pool.submit(follower.run)
+        running = pool.submit(replicator.run)
         try:
             wait_until(lambda: (row := states.read("orders")) and row.state.target, 60, "the copy")
             assert_blocked(

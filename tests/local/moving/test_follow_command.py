@@ -12,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Phase, StateTable
+from cli.client.replicator_state import Phase, StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, http_get, wait_until

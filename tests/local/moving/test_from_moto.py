@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import StateTable
+from cli.client.replicator_state import StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
 from tests.cluster.backups.test_moving import client_at

@@ -7,7 +7,7 @@ from unittest import mock
 import pytest
 from botocore.exceptions import ClientError
 
-from cli.copying.following.follower import Follower
+from cli.copying.following.replicator import Replicator
 from cli.main import main
 from quorate.testing import local
 from tests.local.backups.test_copy_command import own_environment  # noqa: F401 - a fixture
@@ -81,7 +81,7 @@ class Sides:
 
     def load(self, *words):
         """Run a follower up to the end of its load. Returns 0 if it came that far."""
-        with mock.patch.object(Follower, "_follow"):
+        with mock.patch.object(Replicator, "_follow"):
             code = self.run("copy", "--follow", "--enable-stream", *words)
         return 0 if code == 130 else code
 

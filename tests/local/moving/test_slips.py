@@ -13,7 +13,7 @@ import pytest
 from cli.client import exports
 from cli.client.endpoints import Refused
 from cli.client.pacing import Pace
-from cli.copying.following.follower import Follower
+from cli.copying.following.replicator import Replicator
 from cli.main import main
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import (  # noqa: F401 - two are fixtures
@@ -51,7 +51,7 @@ class Sides:
 
     def load(self, *words):
         """Run a follower up to the end of its load."""
-        with mock.patch.object(Follower, "_follow"):
+        with mock.patch.object(Replicator, "_follow"):
             assert self.run("copy", "--follow", *words) == 130, self.err
 
     def counts(self):

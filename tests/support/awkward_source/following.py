@@ -3,9 +3,9 @@
 import threading
 from dataclasses import replace
 
-from cli.client.follower_state import StateTable
-from cli.copying.following.follower import Follower
+from cli.client.replicator_state import StateTable
 from cli.copying.following.options import Options
+from cli.copying.following.replicator import Replicator
 from tests.cluster.harness import wait_until
 from tests.support.awkward_source.clock import Clock
 from tests.support.awkward_source.quirks import FRIENDLY
@@ -37,7 +37,7 @@ class Life:
         self._before, self._is_request_lost = before, False
         source = move.source.endpoint(self.stop, self._around, move.source_key)
         target = move.target.endpoint(self.stop, self._around)
-        self.follower = Follower(source, target, (NAME, NAME), options, self.said.append)
+        self.replicator = Replicator(source, target, (NAME, NAME), options, self.said.append)
         self.thread = threading.Thread(target=self._run, daemon=True)
 
     def kill(self, *, is_request_lost=False):
@@ -61,7 +61,7 @@ class Life:
 
     def _run(self):
         try:
-            self.follower.run()
+            self.replicator.run()
         except BaseException as error:  # noqa: BLE001 - the test's thread raises it
             if not (self.is_killed and isinstance(error, Killed)):
                 self.failure = error

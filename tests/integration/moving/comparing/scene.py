@@ -3,8 +3,8 @@
 import threading
 from collections import deque
 
-from cli.client.follower_state import HeldBack, Phase, Progress, State, StateTable
-from cli.client.follower_state import identity_of as identity
+from cli.client.replicator_state import HeldBack, Phase, Progress, State, StateTable
+from cli.client.replicator_state import identity_of as identity
 from cli.copying.comparing.comparison import Comparison, Options
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 

@@ -20,7 +20,7 @@ LONG_LEASE = Intervals(lease_s=10_000)
 
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch):
-    monkeypatch.setattr(lags, "FOLLOWER_WAIT_S", math.inf)
+    monkeypatch.setattr(lags, "REPLICATOR_WAIT_S", math.inf)
 
 
 def compare(move, around=None, **options):

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import Phase
+from cli.client.replicator_state import Phase
 from cli.copying.comparing import comparison, lags, reading, results, sampling
 from cli.copying.comparing.results import Kind, Verdict, lines
 from tests.integration.moving.comparing.scene import Scene, found, item, key
@@ -227,7 +227,7 @@ def test_the_followers_state_tells_the_lag(is_reversed):
 
 
 def test_a_follower_that_does_not_catch_up_leaves_keys_undecided_after_one_wait(monkeypatch):
-    monkeypatch.setattr(lags, "FOLLOWER_WAIT_S", 4)
+    monkeypatch.setattr(lags, "REPLICATOR_WAIT_S", 4)
     monkeypatch.setattr(comparison, "GROUP_BYTES", 1)
     scene = Scene()
     follow(scene, lag_s=600)

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import Identity, Phase
+from cli.client.replicator_state import Identity, Phase
 from cli.copying.comparing.reading import Table
 from cli.copying.comparing.repairing import MARK, repair
 from cli.copying.comparing.results import Kind, Verdict, lines

@@ -9,7 +9,7 @@ import pytest
 from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.client.exports import Summary
-from cli.client.follower_state import Identity, Phase, Progress
+from cli.client.replicator_state import Identity, Phase, Progress
 from cli.copying.following import plans
 from cli.copying.following.changes import Record, writes_of
 from cli.copying.following.display import Display

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cli.client import follower_state
+from cli.client import replicator_state
 from cli.client.endpoints import Timing
 from cli.client.writing import Writer, delete_request
 from cli.copying.following import unanswered
@@ -87,7 +87,7 @@ def test_an_unprocessed_write_is_in_doubt_only_if_the_target_says_so(is_unknown)
 def test_unanswered_keys_are_bounded_in_number_and_in_age(monkeypatch):
     monkeypatch.setattr(unanswered, "KEYS_MAX", 2)
     now, keys = 0, [f'{{"pk":{{"N":"{n}"}}}}' for n in range(3)]
-    kept = unanswered.Unanswered(["pk"], Timing(monotonic_s=lambda: now), follower_state.Doubts())
+    kept = unanswered.Unanswered(["pk"], Timing(monotonic_s=lambda: now), replicator_state.Doubts())
     for now, number in enumerate((0, 1, 0, 2)):
         kept.add([delete_request(keys[number].encode())])
         assert kept.needs_comparison == (now == 3)
@@ -133,7 +133,7 @@ def test_the_last_put_of_a_killed_follower_is_undone_if_it_lands_late(is_loaded,
         if then == "wait":
             move.clock.advance(unanswered.ARRIVAL_S_MAX)
             move.wait(
-                lambda: move.row().state.doubts == follower_state.Doubts(), "no doubt is left"
+                lambda: move.row().state.doubts == replicator_state.Doubts(), "no doubt is left"
             )
         else:
             move.drain()
@@ -158,10 +158,10 @@ def test_keys_that_could_not_be_stored_call_for_a_comparison(monkeypatch, fits):
 
 @pytest.mark.parametrize("holder", ["", "killed"])
 def test_the_crash_of_a_release_that_stores_no_keys_calls_for_a_comparison(holder):
-    state = follower_state.State(
+    state = replicator_state.State(
         source=None, target=None, stream_arn="", held_back=None, replay_from=0
     )
-    row = follower_state.Row(holder, 1, 20, 0, "", False, (), state)
+    row = replicator_state.Row(holder, 1, 20, 0, "", False, (), state)
     assert unanswered.inherited(row, 30, 300).needs_comparison == bool(holder)
 
 

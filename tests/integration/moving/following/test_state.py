@@ -7,8 +7,8 @@ import zlib
 import pytest
 
 from cli.base.failures import CommandFailed, Stopped
-from cli.client import follower_state as stored
-from cli.client.follower_state import Identity, Phase, ShardPosition, StateTable
+from cli.client import replicator_state as stored
+from cli.client.replicator_state import Identity, Phase, ShardPosition, StateTable
 from cli.copying.following.failures import LeaseHeld, LeaseLost
 from cli.copying.following.lease import Lease, await_free
 from cli.copying.following.options import Intervals

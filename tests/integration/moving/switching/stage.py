@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import StateTable
+from cli.client.replicator_state import StateTable
 from cli.copying.following import options as following
-from cli.copying.following.follower import Follower
+from cli.copying.following.replicator import Replicator
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
 from cli.copying.switching.running import switch
@@ -21,7 +21,7 @@ SPEED = 50
 PATIENCE_S = 60.0
 """Real seconds. The limits on the fast clock are as long, so that a busy machine fails no test."""
 QUIRKS = Quirks(shards=2, empty_pages=2, child_delay_s=0.5)
-FOLLOWER = following.Options(
+REPLICATOR = following.Options(
     parallel=2,
     empty_pages=4,
     enable_stream=True,
@@ -29,7 +29,7 @@ FOLLOWER = following.Options(
         lease_s=8, idle_store_s=1, ready_lag_s=PATIENCE_S * SPEED, siblings_s=1
     ),
 )
-OPTIONS = Options(timeout_s=PATIENCE_S * SPEED, quiet_s=0.5, watch_s=0, follower=FOLLOWER)
+OPTIONS = Options(timeout_s=PATIENCE_S * SPEED, quiet_s=0.5, watch_s=0, replicator=REPLICATOR)
 KEYS = 30
 
 
@@ -111,7 +111,7 @@ class Stage:
         self.application = Application(self)
         self.application.write()
         self.run = Run()  # the latest
-        self._followers = []
+        self._replicators = []
 
     def __enter__(self):
         self.follow(self.old, self.new)
@@ -123,37 +123,38 @@ class Stage:
     def follow(self, source, target, **options):
         """Start what `quorate copy --follow` starts, and wait until it is ready."""
         # The switch takes the place of a follower whose lease has run out.
-        intervals = replace(FOLLOWER.intervals, lease_s=PATIENCE_S * SPEED)
-        options = replace(FOLLOWER, intervals=intervals, **options)
+        intervals = replace(REPLICATOR.intervals, lease_s=PATIENCE_S * SPEED)
+        options = replace(REPLICATOR, intervals=intervals, **options)
         for name in self.names:
             stop, failures = threading.Event(), []
             sides = source.endpoint(stop), target.endpoint(stop)
-            follower = Follower(*sides, (name, name), options, lambda _: None)
+            replicator = Replicator(*sides, (name, name), options, lambda _: None)
 
-            def run(follower=follower, failures=failures):
+            def run(replicator=replicator, failures=failures):
                 try:
-                    follower.run()
+                    replicator.run()
                 except CommandFailed as error:
                     failures.append(error)
 
-            def is_ready(name=name, follower=follower, failures=failures):
+            def is_ready(name=name, replicator=replicator, failures=failures):
                 if failures:
                     raise failures.pop()
                 return (
-                    follower.progress().is_ready and self.row(target, name).state.progress.is_ready
+                    replicator.progress().is_ready
+                    and self.row(target, name).state.progress.is_ready
                 )
 
-            self._followers.append((stop, threading.Thread(target=run), failures))
-            self._followers[-1][1].start()
+            self._replicators.append((stop, threading.Thread(target=run), failures))
+            self._replicators[-1][1].start()
             wait_until(is_ready, PATIENCE_S, f"{name} is ready", 0.005)
 
     def stop_following(self):
-        followers, self._followers = self._followers, []
-        for stop, _, _ in followers:
+        replicators, self._replicators = self._replicators, []
+        for stop, _, _ in replicators:
             stop.set()
-        for _, thread, _ in followers:
+        for _, thread, _ in replicators:
             thread.join()
-        assert not [failure for _, _, failures in followers for failure in failures]
+        assert not [failure for _, _, failures in replicators for failure in failures]
 
     def row(self, side, name="orders"):
         return StateTable(side.endpoint().with_retries(math.inf)).read(name)

@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import StateTable
+from cli.client.replicator_state import StateTable
 from cli.copying.comparing.comparison import Comparison, Options
-from cli.copying.following.follower import Follower
+from cli.copying.following.replicator import Replicator
 from cli.copying.switching import stray_writes
 from cli.copying.switching.stray_writes import StrayWrites
 from tests.cluster.harness import wait_until
-from tests.integration.moving.switching.stage import FOLLOWER, PATIENCE_S, QUIRKS, SPEED, Stage
+from tests.integration.moving.switching.stage import PATIENCE_S, QUIRKS, REPLICATOR, SPEED, Stage
 from tests.support.awkward_source import FRIENDLY
 
 NAMES = "orders", "orders"
@@ -21,7 +21,7 @@ STRAY = {"pk": {"S": "stray"}}
 LATE_S = 100
 """After so long, no record can be an earlier follower's."""
 WAY_BACK = replace(
-    FOLLOWER, intervals=replace(FOLLOWER.intervals, lease_s=PATIENCE_S * SPEED, ready_lag_s=5)
+    REPLICATOR, intervals=replace(REPLICATOR.intervals, lease_s=PATIENCE_S * SPEED, ready_lag_s=5)
 )
 
 
@@ -32,7 +32,7 @@ class WayBack:
         self.failure, self._stage, self._stop = "", stage, threading.Event()
         sides = stage.new.endpoint(self._stop), stage.old.endpoint(self._stop)
         watch = StrayWrites(*sides, NAMES, WAY_BACK)
-        self._follower = Follower(*sides, NAMES, WAY_BACK, lambda _: None, watch=watch)
+        self._replicator = Replicator(*sides, NAMES, WAY_BACK, lambda _: None, watch=watch)
         self._thread = threading.Thread(target=self._run)
 
     def __enter__(self):
@@ -45,7 +45,7 @@ class WayBack:
 
     def _run(self):
         try:
-            self._follower.run()
+            self._replicator.run()
         except CommandFailed as error:
             self.failure = str(error)
 

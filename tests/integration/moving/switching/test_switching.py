@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import StateTable
+from cli.client.replicator_state import StateTable
 from cli.copying.comparing.comparison import Comparison
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from datamodel.errors import InternalServerError, ValidationError

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.follower_state import Phase
+from cli.client.replicator_state import Phase
 from cli.copying.following import export_loading
 from cli.copying.following.failures import (
     Gap,
@@ -16,8 +16,8 @@ from cli.copying.following.failures import (
     StreamChanged,
     TableReplaced,
 )
-from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
+from cli.copying.following.replicator import Replicator
 from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
@@ -223,7 +223,7 @@ def test_one_direction_is_followed_at_a_time_and_an_ended_one_never_resumes():
         stop = threading.Event()
         sides = (each.endpoint(stop) for each in (move.target, move.source))
         options = Options(enable_stream=True, into_existing=True)
-        return Follower(*sides, (NAME, NAME), options, print).inspect()
+        return Replicator(*sides, (NAME, NAME), options, print).inspect()
 
     with Move() as move:
         move.catch_up()

@@ -30,7 +30,7 @@ from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import wait_reporter
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import (
+from cli.client.replicator_state import (
     Doubts,
     Key,
     Phase,
@@ -61,24 +61,24 @@ LAST_KEYS_BYTES_MAX: Final = 100_000
 """The keys that changed last are stored for the switch, up to this number and size: they share the state's item."""
 _MAY_DIFFER: Final = "cannot make sure that every item is right: run quorate compare"
 LAST_STORE_S: Final = 3.0
-"""How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
+"""How long a replicator that stops tries to store its state. If it cannot, the next one repeats a little."""
 
 
 class Watch(Protocol):
-    """Looks for other writers at the target, while a follower holds the lease."""
+    """Looks for other writers at the target, while a replicator holds the lease."""
 
     def begin(self, row: Row) -> bool:
         """Return whether it watches the following that resumes from this row."""
 
     def note(self, batch: list[msgspec.Raw]) -> None:
-        """Note writes of the follower, before they are sent."""
+        """Note writes of the replicator, before they are sent."""
 
     def run(self, stop: threading.Event) -> None:
-        """Watch until `stop` is set. Raises `CommandFailed` to end the follower."""
+        """Watch until `stop` is set. Raises `CommandFailed` to end the replicator."""
 
 
-class Follower:
-    """The follower of one table. It runs once.
+class Replicator:
+    """The replicator of one table. It runs once.
 
     Attributes:
         retries: The attempts that were repeated because a side throttled or did not answer.
@@ -97,7 +97,7 @@ class Follower:
         """Create it without a call.
 
         Args:
-            source: Its `timing` is the follower's clock, and its `stop` stops the follower.
+            source: Its `timing` is the replicator's clock, and its `stop` stops the replicator.
             target: The side that is written.
             names: The table's names at the source and at the target.
             options: What the user has asked for.
@@ -164,7 +164,7 @@ class Follower:
         self._finish()
 
     def progress(self) -> Progress:
-        """Return how far the follower is now. Any thread may call it."""
+        """Return how far the replicator is now. Any thread may call it."""
         state, load, reader = self._state, self._load, self._reader
         if state is None:
             return Progress()
@@ -344,7 +344,7 @@ class Follower:
         self._state = replace(state, progress=progress)
 
     def _copy_suspects(self, applier: Applier, row: Row) -> None:
-        """Copy the items again that an earlier follower may have overwritten with old images."""
+        """Copy the items again that an earlier replicator may have overwritten with old images."""
         applier.unanswered.add_keys(row.suspects)
         self._copy_unanswered(applier, row.suspects)
         StateTable(self._target).remove_suspects(self._name, row.suspects)

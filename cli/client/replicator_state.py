@@ -1,6 +1,6 @@
-"""What a follower stores at the target, and the table that holds it.
+"""What a replicator stores at the target, and the table that holds it.
 
-The table has one row for each table that is filled by a follower. The holder of the row's lease writes the state.
+The table has one row for each table that is filled by a replicator. The holder of the row's lease writes the state.
 Anybody may read it, and may leave a request beside it, which the holder sees within `Intervals.look_s`.
 docs/understand/formats.md describes the row.
 """
@@ -23,7 +23,7 @@ VERSION: Final = 1
 STATE_BYTES_MAX: Final = 300_000
 """The most that a compressed state may take. The rest of an item's 400 KB is left for suspect keys."""
 _PLAIN_BYTES_MAX: Final = 32 << 20
-"""A state that is larger when it is decompressed was not written by a follower."""
+"""A state that is larger when it is decompressed was not written by a replicator."""
 _KEY: Final = "target_table"
 
 Key: TypeAlias = dict[str, dict[str, str]]
@@ -83,17 +83,17 @@ class HeldBack(msgspec.Struct, frozen=True):
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a follower is. Times are Unix seconds.
+    """How far a replicator is. Times are Unix seconds.
 
     Attributes:
         loaded: The items that the load has written.
         expected: The items that the source or the exports were said to have.
-        changes: The stream's records that have been applied, by all followers of this row.
+        changes: The stream's records that have been applied, by all replicators of this row.
         expiries: Those of them that are deletions by the source's time to live.
         changed_at: The time of the newest of them.
         current_at: Changes made before this time have arrived. It is an estimate; a drain is the proof.
         confirmed_at: The same, but a record or a run of empty pages has shown it for each shard. None if the
-            follower's release does not tell.
+            replicator's release does not tell.
         lag_s: How long ago `current_at` was.
         is_ready: Whether the replay has passed the end of the load, and the lag is small.
         shards: The shards that are being read.
@@ -154,10 +154,10 @@ class Doubts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Attributes:
         keys: The keys, as JSON, of writes that may still arrive.
-        has_more_keys: Whether the follower knows more of them than it can store.
-        crashed_in: The phase in which a follower has crashed, while the keys of its last writes are not all known.
+        has_more_keys: Whether the replicator knows more of them than it can store.
+        crashed_in: The phase in which a replicator crashed, while the keys of its last writes are not all known.
         crashed_until: The Unix time until which those writes can arrive.
-        needs_comparison: Whether items may differ that no follower will copy again.
+        needs_comparison: Whether items may differ that no replicator will copy again.
     """
 
     keys: list[str] = []
@@ -168,7 +168,7 @@ class Doubts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """All that a follower needs to resume, and all that it tells other commands.
+    """All that a replicator needs to resume, and all that it tells other commands.
 
     Attributes:
         target: None until the target's table is created.
@@ -180,8 +180,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         is_skipping: Whether the positions were reached without writing; see `Options.is_skipping`.
         drained: The token of the last drain that was completed.
         last_keys: The keys that were changed last before that drain, the newest last.
-        doubts: None if the follower's release stores none.
-        failure: Why the last follower stopped, if it failed.
+        doubts: None if the replicator's release stores none.
+        failure: Why the last replicator stopped, if it failed.
     """
 
     source: Identity
@@ -205,13 +205,13 @@ class Row(NamedTuple):
     """A row of the state table.
 
     Attributes:
-        holder: The follower that has the lease; empty if none has.
+        holder: The replicator that has the lease; empty if none has.
         beat: Grows with each write of the state, so it shows that the holder lives.
         lease_s: How long the holder may go on after such a write.
         stored_at: The time of the last one, by the holder's clock.
         drain_asked: The token of the last request to drain.
-        is_end_asked: Whether the follower is to end for good.
-        suspects: Keys, as JSON, that a follower may have written after it lost the lease.
+        is_end_asked: Whether the replicator is to end for good.
+        suspects: Keys, as JSON, that a replicator may have written after it lost the lease.
         note: What the switch has noted about its own steps.
     """
 
@@ -226,7 +226,7 @@ class Row(NamedTuple):
     note: str = ""
 
     def is_held(self, now: float) -> bool:
-        """Whether a follower seems to be running. It compares two clocks, so the lease itself does not use it."""
+        """Whether a replicator seems to be running. It compares two clocks, so the lease itself does not use it."""
         return bool(self.holder) and now < self.stored_at + self.lease_s
 
 
@@ -279,7 +279,7 @@ class StateTable:
         return decode_row(item) if item else None
 
     def read_text(self, key: str) -> str:
-        """Return the text of a row that is no follower's; empty if there is none."""
+        """Return the text of a row that is no replicator's; empty if there is none."""
         return str(self._item(key).get("note", {}).get("S", ""))
 
     def write_text(self, key: str, text: str) -> None:
@@ -298,7 +298,7 @@ class StateTable:
         return token
 
     def ask_to_end(self, name: str) -> None:
-        """Ask the follower to end for good. It stores the phase ENDED and frees the lease."""
+        """Ask the replicator to end for good. It stores the phase ENDED and frees the lease."""
         self._ask(name, "SET end_asked = :value", {"BOOL": True})
 
     def set_note(self, name: str, text: str) -> None:
@@ -326,7 +326,7 @@ class StateTable:
         self._update(name, f"{_STORE} REMOVE end_asked", condition, values)
 
     def add_suspects(self, name: str, keys: Collection[str]) -> None:
-        """Ask the follower to copy the items with these keys, given as JSON, once more."""
+        """Ask the replicator to copy the items with these keys, given as JSON, once more."""
         self._ask(name, "ADD suspects :value", {"SS": sorted(keys)})
 
     def remove_suspects(self, name: str, keys: Collection[str]) -> None:

@@ -1,4 +1,4 @@
-"""What the state of followers says about two tables: which way changes flow, and whether a repair is safe."""
+"""What the state of replicators says about two tables: which way changes flow, and whether a repair is safe."""
 
 import math
 import threading
@@ -8,17 +8,17 @@ from typing import Final
 from cli.base.failures import CommandFailed
 from cli.client.definitions import are_replicas
 from cli.client.endpoints import Refused
-from cli.client.follower_state import Identity, Phase, Row, identity_of
 from cli.client.moves import row_if_allowed, row_of
-from cli.copying.comparing.lags import FollowersLag
+from cli.client.replicator_state import Identity, Phase, Row, identity_of
+from cli.copying.comparing.lags import ReplicatorsLag
 from cli.copying.comparing.reading import Table
 
 CHECKED_S: Final = 0.5
 """How long a check of a repair holds. A switch needs longer from its first note to its end: a drain takes 1 s."""
 
 
-class Followers:
-    """The rows that followers keep for the source and for the target.
+class Replicators:
+    """The rows that replicators keep for the source and for the target.
 
     Methods raise `CommandFailed` or `Stopped`.
     """
@@ -30,8 +30,8 @@ class Followers:
         self._lock = threading.Lock()
         self._checked_at = -math.inf
 
-    def lag(self) -> FollowersLag | None:
-        """Return the lag of the follower between the tables, in either direction; None if no state tells of one.
+    def lag(self) -> ReplicatorsLag | None:
+        """Return the lag of the replicator between the tables, in either direction; None if no state tells of one.
 
         Raises `CommandFailed` while it is still loading, because scans would then be paid for nothing.
         """
@@ -43,13 +43,13 @@ class Followers:
                 raise CommandFailed(
                     f"the follower has not finished loading {filled.name}: wait for it, or give --lag"
                 )
-            return FollowersLag(
+            return ReplicatorsLag(
                 partial(row_of, filled.endpoint, filled.description), filled.endpoint.timing
             )
         return None
 
     def is_target_filled(self) -> bool:
-        """Return whether a running follower fills the target from the source."""
+        """Return whether a running replicator fills the target from the source."""
         target = self._target
         row = row_if_allowed(target.endpoint, target.description)
         if row is None or not row.is_held(target.endpoint.timing.now_s()):
