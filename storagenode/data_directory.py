@@ -44,8 +44,8 @@ log = logging.getLogger(__name__)
 IDENTITY_VERSION = 1
 SHARED_GROUPS_VERSION = 2
 """Identity version of a disk whose log may have shared groups. The fields are those of version 1."""
-FENCES_VERSION = 3
-"""Identity version of a disk whose engine may also have fences (`engines.fences`), with the same fields."""
+STOP_KEYS_VERSION = 3
+"""Identity version of a disk whose engine may also have stop keys (`engines.stop_keys`), with the same fields."""
 BLOBS_VERSION = 4
 """Identity version of a disk whose engine may also have blob files (`engines.blobs`), with the same fields."""
 ENCRYPTED_VERSION = 5
@@ -55,7 +55,7 @@ REPAIRS_FORMAT = 6
 their time. The partitions that do say so themselves (`log_entries.TIMED_VERSION`), and `node.json` does not."""
 OLDEST_RELEASES = {
     SHARED_GROUPS_VERSION: "0.3.0",
-    FENCES_VERSION: "0.5.0",
+    STOP_KEYS_VERSION: "0.5.0",
     BLOBS_VERSION: "0.7.0",
     ENCRYPTED_VERSION: "0.8.0",
 }

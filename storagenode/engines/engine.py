@@ -95,13 +95,13 @@ class Maintenance:
     """What an engine's background work needs to know of its node.
 
     Attributes:
-        may_write_fences: Called before each fence is written, since older releases cannot read them.
+        may_write_stop_keys: Called before each stop key is written, since older releases cannot read them.
         may_write_blobs: Called before blob files are used, for the same reason.
         ranges: Returns the range of each partition's items and of its change feed. Each gets blob files of its own.
         groups: Returns the groups whose `APPLIED` records cover the keys from a first to a last one.
     """
 
-    may_write_fences: Callable[[], bool]
+    may_write_stop_keys: Callable[[], bool]
     may_write_blobs: Callable[[], bool]
     ranges: Callable[[], list[Range]]
     groups: Callable[[bytes, bytes], Iterable[int]]

@@ -1,4 +1,4 @@
-"""Cursors over LevelDB's iterators, which hide fences and detect read errors that plyvel does not report."""
+"""Cursors over LevelDB's iterators, which hide stop keys and detect read errors that plyvel does not report."""
 
 import errno
 import os
@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines.engine import EngineDamage, EngineFailure, Taken, take_singly
-from storagenode.engines.fences import FENCE
+from storagenode.engines.stop_keys import STOP_VALUE
 
 PAUSE_S: Final = 0.002
-"""A cursor of `View.walk` pauses at a fence when this much time has passed since the first fence after its last
+"""A cursor of `View.walk` pauses at a stop key when this much time has passed since the first one after its last
 pause."""
 
 # What LevelDB takes for an error of the system, although a table is gone, or shorter than it was. Its EIO may be
@@ -21,11 +21,11 @@ _DAMAGED = re.compile(f"(ldb|sst): ({os.strerror(errno.ENOENT)}|{os.strerror(err
 
 
 @dataclass(frozen=True, slots=True)
-class FenceWatch:
-    """The callbacks that a cursor needs when it meets a fence.
+class StopKeyWatch:
+    """The callbacks that a cursor needs when it meets a stop key.
 
     Attributes:
-        note: Called with the key of each fence that is met.
+        note: Called with the key of each stop key that is met.
         now: Monotonic seconds.
     """
 
@@ -40,22 +40,22 @@ def failure(error: Exception, context: str = "") -> EngineFailure:
     return (EngineDamage if is_damage else EngineFailure)(f"{context}{text}")
 
 
-class FencedCursor:
-    """Base of all cursors over LevelDB: it reports fences, and decides at which of them to pause."""
+class StopKeyCursor:
+    """Base of all cursors over LevelDB: it reports stop keys, and decides at which of them to pause."""
 
-    __slots__ = ("_fences", "_pause_at", "_pauses")
+    __slots__ = ("_pause_at", "_pauses", "_stop_keys")
 
-    def __init__(self, fences: FenceWatch, pauses: bool) -> None:
-        self._fences = fences
+    def __init__(self, stop_keys: StopKeyWatch, pauses: bool) -> None:
+        self._stop_keys = stop_keys
         self._pauses = pauses
         self._pause_at: float | None = None
 
-    def _pauses_at(self, fence: bytes) -> bool:
-        """Whether the caller gets this fence as a pause."""
-        self._fences.note(fence)
+    def _pauses_at(self, stop_key: bytes) -> bool:
+        """Whether the caller gets this stop key as a pause."""
+        self._stop_keys.note(stop_key)
         if not self._pauses:
             return False
-        now = self._fences.now()
+        now = self._stop_keys.now()
         if self._pause_at is None:
             self._pause_at = now + PAUSE_S
         if now < self._pause_at:
@@ -64,7 +64,7 @@ class FencedCursor:
         return True
 
 
-class _Cursor(FencedCursor):
+class _Cursor(StopKeyCursor):
     """Base of the cursors that only step; holds a LevelDB snapshot until closed.
 
     The end of the range is found here, not by plyvel. So plyvel runs out of entries only after the store's last
@@ -74,9 +74,9 @@ class _Cursor(FencedCursor):
     __slots__ = ("_at", "_iterator", "_next", "_source")
 
     def __init__(
-        self, source: Any, at: bytes, fences: FenceWatch, pauses: bool, **options: Any
+        self, source: Any, at: bytes, stop_keys: StopKeyWatch, pauses: bool, **options: Any
     ) -> None:
-        super().__init__(fences, pauses)
+        super().__init__(stop_keys, pauses)
         self._source = source
         self._at = at
         self._iterator = source.iterator(verify_checksums=True, **options)
@@ -112,9 +112,9 @@ class LevelCursor(_Cursor):
     __slots__ = ("_end",)
 
     def __init__(
-        self, source: Any, start: bytes, end: bytes, fences: FenceWatch, **options: Any
+        self, source: Any, start: bytes, end: bytes, stop_keys: StopKeyWatch, **options: Any
     ) -> None:
-        super().__init__(source, start, fences, start=start, **options)
+        super().__init__(source, start, stop_keys, start=start, **options)
         self._end = end
 
     def __iter__(self) -> Iterator[tuple[bytes, Any]]:
@@ -133,7 +133,7 @@ class LevelCursor(_Cursor):
             if key >= self._end:
                 raise StopIteration
             self._at = key
-            if value != FENCE:
+            if value != STOP_VALUE:
                 return pair
             if self._pauses_at(key):
                 return key, None
@@ -148,7 +148,7 @@ class LevelCursor(_Cursor):
                 if key >= end:
                     return Taken(records, size, is_last=True)
                 self._at = key
-                if value != FENCE:
+                if value != STOP_VALUE:
                     records.append(pair)
                     size += len(key) + len(value)
                     if size >= bytes_max or len(records) >= records_max:
@@ -178,9 +178,9 @@ class LevelReverseCursor(_Cursor):
     __slots__ = ("_start",)
 
     def __init__(
-        self, source: Any, start: bytes, end: bytes, fences: FenceWatch, **options: Any
+        self, source: Any, start: bytes, end: bytes, stop_keys: StopKeyWatch, **options: Any
     ) -> None:
-        super().__init__(source, end, fences, stop=end, reverse=True, **options)
+        super().__init__(source, end, stop_keys, stop=end, reverse=True, **options)
         self._start = start
 
     def __iter__(self) -> Iterator[tuple[bytes, Any]]:
@@ -199,7 +199,7 @@ class LevelReverseCursor(_Cursor):
             if key < self._start:
                 raise StopIteration
             self._at = key
-            if value != FENCE:
+            if value != STOP_VALUE:
                 return pair
             if self._pauses_at(key):
                 return key, None
@@ -217,11 +217,11 @@ AnyCursor = LevelCursor | LevelReverseCursor
 
 
 def open_cursor(
-    source: Any, start: bytes, end: bytes, fences: FenceWatch, *, reverse: bool, **options: Any
+    source: Any, start: bytes, end: bytes, stop_keys: StopKeyWatch, *, reverse: bool, **options: Any
 ) -> AnyCursor:
     """Open a cursor over a database or a snapshot of plyvel. With `pauses` it is one of `View.walk`."""
     kind = LevelReverseCursor if reverse else LevelCursor
     try:
-        return kind(source, start, end, fences, **options)
+        return kind(source, start, end, stop_keys, **options)
     except plyvel().Error as error:  # a table that cannot be opened is known at once
         raise failure(error) from error

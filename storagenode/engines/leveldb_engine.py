@@ -13,8 +13,8 @@ module looks itself: an iterator that ran out of entries may have skipped a bloc
 that is gone counts as "not found"; a lost `CURRENT` as a new database. A build with assertions aborts on some
 damage: see `leveldb_probe`.
 
-Deletions: some are written as fences, which keep the steps of cursors short (`fences`). Queries and Scans seek past
-the dead records that earlier ones have met (`range_cache`).
+Deletions: some are written as stop keys, which keep the steps of cursors short (`stop_keys`). Queries and Scans
+seek past the dead records that earlier ones have met (`range_cache`).
 
 Point reads: LevelDB compacts a table once some hundred `Get`s have looked into it in vain, which rewrites some
 170 KB for each of them. In a large store that never ends, so there a point read is an iterator's seek instead.
@@ -46,14 +46,14 @@ from storagenode.engines.engine import (
     Mutation,
     Range,
 )
-from storagenode.engines.fences import FENCE, Fences, thinned
-from storagenode.engines.leveldb_cursors import AnyCursor, FenceWatch, failure, open_cursor
+from storagenode.engines.leveldb_cursors import AnyCursor, StopKeyWatch, failure, open_cursor
 from storagenode.engines.leveldb_garbage import collect_garbage
 from storagenode.engines.leveldb_removal import SecondNames
 from storagenode.engines.leveldb_seeking import SeekingCursor
 from storagenode.engines.plain import PlainEngine, PlainView
 from storagenode.engines.range_cache import RangeCache, prefix_of
 from storagenode.engines.read_ahead import ReadAhead
+from storagenode.engines.stop_keys import STOP_VALUE, StopKeys, thinned
 from storagenode.engines.table_checksums import TableChecksums
 from storagenode.engines.write_budget import (
     FILES_EASY,
@@ -92,7 +92,7 @@ COMPACTION_START_S = 0.1
 CHECK_BYTES = 32 << 20
 """Bytes of tables that one call of `check_files` verifies: some tens of milliseconds."""
 THINNING_INTERVAL_S = 5.0
-"""How often the engine checks whether fences are to be thinned out."""
+"""How often the engine checks whether stop keys are to be thinned out."""
 THINNING_STEP_S = 0.002
 THINNING_REST_S = 0.004
 """Thinning works for `THINNING_STEP_S`, then rests for this long."""
@@ -123,10 +123,10 @@ _LEVEL_1_FULL_BYTES = 10 << 20
 class LevelSnapshot(PlainView):
     """A LevelDB snapshot."""
 
-    def __init__(self, snapshot: Any, fences: FenceWatch, on_end: Callable[[], None]) -> None:
+    def __init__(self, snapshot: Any, stop_keys: StopKeyWatch, on_end: Callable[[], None]) -> None:
         self._snapshot = snapshot
         self._end = weakref.finalize(self, on_end)
-        self._cursor = partial(open_cursor, snapshot, fences=fences, fill_cache=False)
+        self._cursor = partial(open_cursor, snapshot, stop_keys=stop_keys, fill_cache=False)
 
     def get(self, key: bytes) -> bytes | None:
         """The value of a key."""
@@ -134,7 +134,7 @@ class LevelSnapshot(PlainView):
             value: bytes | None = self._snapshot.get(key, verify_checksums=True)
         except plyvel().Error as error:
             raise failure(error) from error
-        return None if value == FENCE else value
+        return None if value == STOP_VALUE else value
 
     def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> AnyCursor:
         """Iterate over a range of the snapshot. It bypasses the cache, since snapshots are read from end to end."""
@@ -188,8 +188,8 @@ class LevelEngine(PlainEngine):
         self._get = self._db.get
         self._write_batch = self._db.write_batch
         self.budget = WriteBudget()
-        self._fences = Fences()
-        self._fence_watch = FenceWatch(self._fences.note, now)
+        self._stop_keys = StopKeys()
+        self._stop_key_watch = StopKeyWatch(self._stop_keys.note, now)
         self._absent = AbsentKeys(self)
         self._ahead = ReadAhead(self._seek_each)
         self._writing = threading.Lock()
@@ -223,7 +223,7 @@ class LevelEngine(PlainEngine):
             )
         except plyvel().Error as error:
             raise failure(error) from error
-        return None if value == FENCE else value
+        return None if value == STOP_VALUE else value
 
     def _seek(self, key: bytes) -> bytes | None:
         if self._gets_left > 0:
@@ -247,7 +247,9 @@ class LevelEngine(PlainEngine):
                 value = iterator.value()
         finally:
             iterator.close()
-        return value, (value is None or value == FENCE) and time.thread_time() - began > SLOW_SEEK_S
+        return value, (
+            value is None or value == STOP_VALUE
+        ) and time.thread_time() - began > SLOW_SEEK_S
 
     def _choose_point_reads(self) -> None:
         deep = self._db.get_property(b"leveldb.sstables").partition(_LEVEL_2)[2]
@@ -270,22 +272,24 @@ class LevelEngine(PlainEngine):
         ):
             for key in sorted(keys):
                 iterator.seek(key)
-                if iterator.valid() and iterator.key() == key and iterator.value() != FENCE:
+                if iterator.valid() and iterator.key() == key and iterator.value() != STOP_VALUE:
                     found[key] = iterator.value()
         return found
 
     def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> AnyCursor:
         """Iterate over a range of the current state."""
-        return open_cursor(self._db, start, end, self._fence_watch, reverse=reverse, pauses=False)
+        return open_cursor(
+            self._db, start, end, self._stop_key_watch, reverse=reverse, pauses=False
+        )
 
     def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[Any]:
         """Iterate over a range of the current state, with pauses (see `View.walk`)."""
         if (prefix := prefix_of(start, end)) is not None:
-            fences, cache = self._fence_watch, self._range_cache
+            stop_keys, cache = self._stop_key_watch, self._range_cache
             return SeekingCursor(
-                self._db, (start, end), fences, cache, prefix=prefix, reverse=reverse
+                self._db, (start, end), stop_keys, cache, prefix=prefix, reverse=reverse
             )
-        return open_cursor(self._db, start, end, self._fence_watch, reverse=reverse, pauses=True)
+        return open_cursor(self._db, start, end, self._stop_key_watch, reverse=reverse, pauses=True)
 
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
         """Perform the mutations as one LevelDB write batch."""
@@ -299,8 +303,8 @@ class LevelEngine(PlainEngine):
             if value is not None:
                 put(key, value)
                 size += len(value)
-            elif self._fences.is_fence(key):
-                put(key, FENCE)
+            elif self._stop_keys.is_stop_key(key):
+                put(key, STOP_VALUE)
             else:
                 delete(key)
                 self._deletions += 1
@@ -320,45 +324,45 @@ class LevelEngine(PlainEngine):
             self.sync_log()
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
-        """Return the upkeep of fences and of the range cache, and the compaction of what was deleted."""
+        """Return the upkeep of stop keys and of the range cache, and the compaction of what was deleted."""
         return [
-            self.keep_fences(node.may_write_fences),
+            self.keep_stop_keys(node.may_write_stop_keys),
             self._range_cache.keep_sweeping(),
             collect_garbage(self, lambda: self._deletions),
         ]
 
-    async def keep_fences(self, may_write: Callable[[], bool]) -> None:
-        """Write fences where `may_write` agrees, and thin them out, for ever."""
-        self._fences.allow(may_write)
+    async def keep_stop_keys(self, may_write: Callable[[], bool]) -> None:
+        """Write stop keys where `may_write` agrees, and thin them out, for ever."""
+        self._stop_keys.allow(may_write)
         while True:
             await asyncio.sleep(THINNING_INTERVAL_S)
-            if self._fences.wants_thinning:
-                await self.thin_fences()
+            if self._stop_keys.wants_thinning:
+                await self.thin_stop_keys()
 
-    async def thin_fences(self) -> None:
-        """Remove the fences that cursors can do without."""
-        known = self._fences.take()
-        # LevelDB reports sizes only for tables, so the records between these fences must be flushed first.
+    async def thin_stop_keys(self) -> None:
+        """Remove the stop keys that cursors can do without."""
+        known = self._stop_keys.take()
+        # LevelDB reports sizes only for tables, so the records between these stop keys must be flushed first.
         await asyncio.to_thread(self.make_durable)
-        now = self._fence_watch.now
+        now = self._stop_key_watch.now
         step_end = now() + THINNING_STEP_S
         for spare, kept in thinned(known, self.approximate_size_bytes):
-            self._remove_fences(spare)
+            self._remove_stop_keys(spare)
             if kept is not None:
-                self._fences.keep(kept)
+                self._stop_keys.keep(kept)
             if now() >= step_end:
                 await asyncio.sleep(THINNING_REST_S)
                 await self.budget.wait()
                 step_end = now() + THINNING_STEP_S
 
-    def _remove_fences(self, keys: Iterable[bytes]) -> None:
+    def _remove_stop_keys(self, keys: Iterable[bytes]) -> None:
         batch = self._write_batch()
         size = 0
         try:
             with self._writing:
                 for key in keys:
                     # The key may have been written again.
-                    if self._get(key, verify_checksums=True, fill_cache=False) == FENCE:
+                    if self._get(key, verify_checksums=True, fill_cache=False) == STOP_VALUE:
                         batch.delete(key)
                         size += RECORD_BYTES
                 batch.write()
@@ -557,7 +561,7 @@ class LevelEngine(PlainEngine):
         """A LevelDB snapshot."""
         self._open_snapshots.add(number := next(self._snapshot_numbers))
         return LevelSnapshot(
-            self._db.snapshot(), self._fence_watch, partial(self._open_snapshots.discard, number)
+            self._db.snapshot(), self._stop_key_watch, partial(self._open_snapshots.discard, number)
         )
 
     def approximate_size_bytes(self, start: bytes, end: bytes) -> int:

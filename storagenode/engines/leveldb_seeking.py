@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines.engine import EngineFailure, Range, Taken, take_singly
-from storagenode.engines.fences import FENCE
-from storagenode.engines.leveldb_cursors import FencedCursor, FenceWatch, failure
+from storagenode.engines.leveldb_cursors import StopKeyCursor, StopKeyWatch, failure
 from storagenode.engines.range_cache import STEPS_MAX, CachedRange, Hit, RangeCache, behind
+from storagenode.engines.stop_keys import STOP_VALUE
 
 SLOW_STEP_S: Final = 0.00005
 """A step that takes this long may have passed some hundred dead records."""
@@ -21,7 +21,7 @@ SLOW_IN_A_ROW: Final = 2
 costs more than a step, and on a busy machine any step is slow now and then."""
 
 
-class SeekingCursor(FencedCursor):
+class SeekingCursor(StopKeyCursor):
     """A cursor of `View.walk` over the current state, in either direction."""
 
     __slots__ = (
@@ -47,14 +47,14 @@ class SeekingCursor(FencedCursor):
         self,
         database: Any,
         bounds: Range,
-        fences: FenceWatch,
+        stop_keys: StopKeyWatch,
         cache: RangeCache,
         *,
         prefix: bytes,
         reverse: bool,
     ) -> None:
         """Open a cursor over a range whose `range_cache.prefix_of` is `prefix`."""
-        super().__init__(fences, pauses=True)
+        super().__init__(stop_keys, pauses=True)
         self._start, self._end = start, end = bounds
         self._cache, self._prefix, self._is_reverse = cache, prefix, reverse
         hit, journal, self._journal_length = cache.look_up(
@@ -74,7 +74,7 @@ class SeekingCursor(FencedCursor):
             self._timed_steps = STEPS_MAX
         else:
             self._timed_steps = 1 + max([0, *self._slow_steps])
-        self._now = fences.now
+        self._now = stop_keys.now
         self._above = end  # no key exists from `end` to here
         self._is_paused = False
 
@@ -93,8 +93,10 @@ class SeekingCursor(FencedCursor):
                 else:
                     self._move(len(found))
             pair: tuple[bytes, Any] | None = iterator.item() if iterator.valid() else None
-            if pair is not None and (pair[1] == FENCE or not self._start <= pair[0] < self._end):
-                pair = self._pass_fences()
+            if pair is not None and (
+                pair[1] == STOP_VALUE or not self._start <= pair[0] < self._end
+            ):
+                pair = self._pass_stop_keys()
             if found is not None:
                 if (took_s := self._now() - began) >= SLOW_STEP_S:
                     self._enter(found, pair, took_s)
@@ -153,14 +155,14 @@ class SeekingCursor(FencedCursor):
         else:
             iterator.prev()
 
-    def _pass_fences(self) -> tuple[bytes, Any] | None:
-        """Pass fences, and return the record or pause that the iterator comes to. None at the end of the range."""
+    def _pass_stop_keys(self) -> tuple[bytes, Any] | None:
+        """Pass stop keys, and return the record or pause that the iterator comes to. None at the range's end."""
         iterator = self._iterator
         while iterator.valid():
             key, value = iterator.item()
             if not self._start <= key < self._end:
                 break
-            if value != FENCE:
+            if value != STOP_VALUE:
                 return key, value
             if self._pauses_at(key):
                 return key, None

@@ -11,9 +11,9 @@ from proto.wire.messages import PROTOCOL_VERSION, Hello
 from storagenode.data_directory import (
     BLOBS_VERSION,
     ENCRYPTED_VERSION,
-    FENCES_VERSION,
     REPAIRS_FORMAT,
     SHARED_GROUPS_VERSION,
+    STOP_KEYS_VERSION,
     Identity,
 )
 from storagenode.network.peers import STORAGE_ROLE
@@ -115,9 +115,9 @@ class Presence:
             self._take_format(version)
             self._store_identity()
 
-    def use_fences(self) -> bool:
-        """Whether the engine may write fences."""
-        return self._use_format(FENCES_VERSION)
+    def use_stop_keys(self) -> bool:
+        """Whether the engine may write stop keys."""
+        return self._use_format(STOP_KEYS_VERSION)
 
     def use_blobs(self) -> bool:
         """Whether the engine may write blob files."""

@@ -8,7 +8,7 @@ import pytest
 from runtime.process.leveldb_binding import plyvel
 from storagenode.encryption.cipher import NODE_MARK, TABLE_MARK
 from storagenode.engines.blobs.formats import is_reference
-from storagenode.engines.fences import FENCE
+from storagenode.engines.stop_keys import STOP_VALUE
 from tests.cluster.encryption.operating import places_with, quorate
 from tests.cluster.harness import are_together, running_cluster, wait_until
 from tests.damage import old_history, old_identities
@@ -72,12 +72,12 @@ def test_there_is_data_of_format_2(tmp_path: Path):
     assert format_of(tmp_path) == 2
 
 
-def test_there_is_data_of_format_3_with_fences(tmp_path: Path):
+def test_there_is_data_of_format_3_with_stop_keys(tmp_path: Path):
     unpack("f6a29e6", tmp_path, "storage-az1-0/")
     node = tmp_path / "storage-az1-0"
     assert format_of(tmp_path) == 3
     with plyvel().DB(str(node / "engine")) as engine:
-        assert FENCE in [value for _, value in engine]
+        assert STOP_VALUE in [value for _, value in engine]
 
 
 def test_there_is_data_of_format_4_with_blob_files(tmp_path: Path):

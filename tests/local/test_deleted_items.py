@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from runtime.process.waiting import until
-from storagenode.engines import fences, leveldb_cursors, leveldb_seeking
+from storagenode.engines import leveldb_cursors, leveldb_seeking, stop_keys
 from storagenode.workers.expiry import expirer
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, THERE, on_loop, started
@@ -19,17 +19,19 @@ ALIVE = [f"k{number:03}" for number in range(0, ITEMS, 50)]
 
 @pytest.fixture(autouse=True)
 def passed(monkeypatch):
-    """Every deletion leaves a fence and every fence is a pause. Counts the fences that cursors pass, by kind."""
-    monkeypatch.setattr(fences, "UNFENCED_DELETIONS", 0)
-    monkeypatch.setattr(fences, "SPACING", 1)
+    """Every deletion leaves a stop key and each of them is a pause. Counts those that cursors pass, by kind."""
+    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
+    monkeypatch.setattr(stop_keys, "SPACING", 1)
     monkeypatch.setattr(leveldb_cursors, "PAUSE_S", 0)
-    # A node writes no fence until a thread has stored its new format, which a busy disk can delay for long.
-    allow = fences.Fences.allow
+    # A node writes no stop key until a thread has stored its new format, which a busy disk can delay for long.
+    allow = stop_keys.StopKeys.allow
     monkeypatch.setattr(
-        fences.Fences, "allow", lambda self, may_write: allow(self, lambda: may_write() or True)
+        stop_keys.StopKeys,
+        "allow",
+        lambda self, may_write: allow(self, lambda: may_write() or True),
     )
     counts = Counter()
-    monkeypatch.setattr(fences.Fences, "note", lambda _, key: counts.update([key[:1]]))
+    monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: counts.update([key[:1]]))
     return counts
 
 
@@ -91,9 +93,9 @@ async def test_a_query_over_a_queue_lets_the_loop_turn(tmp_path, monkeypatch, is
 async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_path, monkeypatch):
     monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", 0)
     met = []
-    monkeypatch.setattr(fences.Fences, "note", lambda _, key: met.append(b"queue" in key))
+    monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: met.append(b"queue" in key))
 
-    async def fences_passed(items):
+    async def stop_keys_passed(items):
         await db.advance(0)
         met.clear()
         for index in queues.INDEXES:
@@ -106,17 +108,17 @@ async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_p
     async with started("--data-dir", str(tmp_path)) as db:
         await db.call("CreateTable", **queues.creation("items"))
         await write(db, queues.puts(range(50)) + queues.deletions(range(50)))
-        assert await fences_passed([]) >= 4 * 50
+        assert await stop_keys_passed([]) >= 4 * 50
         await write(db, queues.puts(range(50, 100)) + queues.deletions(range(50, 75)))
         await write(db, queues.deletions(range(76, 100)))
-        assert await fences_passed([queues.item(75)]) == 0
+        assert await stop_keys_passed([queues.item(75)]) == 0
 
 
 @on_loop
 async def test_backfill_copy_backup_and_expiry_find_the_items_between_deleted_ones(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(fences, "SPACING", 8)
+    monkeypatch.setattr(stop_keys, "SPACING", 8)
     flags = ("--data-dir", str(tmp_path), "--regions", f"{HERE},{THERE}")
     async with started(*flags) as db:
         await db.create()
@@ -162,7 +164,7 @@ async def test_expiry_passes_each_deleted_note_a_few_times_only(tmp_path, monkey
 
 
 @on_loop
-async def test_the_first_fence_raises_the_format_of_the_directory(tmp_path):
+async def test_the_first_stop_key_raises_the_format_of_the_directory(tmp_path):
     def versions():
         return {json.loads(path.read_text())["version"] for path in tmp_path.rglob("node.json")}
 

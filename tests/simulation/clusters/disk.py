@@ -234,8 +234,8 @@ class Store:
         self.settle(self.written)
 
 
-_Fences = dict[bytes, None]
-FENCES_MAX = 24
+_StopKeys = dict[bytes, None]
+STOP_KEYS_MAX = 24
 """The deleted keys of each kind at which walks pause: the newest."""
 
 
@@ -262,11 +262,15 @@ class _View(MemoryView):
     """Reads that fail where the disk does, and walks that pause at deleted keys, as LevelDB's may."""
 
     def __init__(
-        self, keys: list[bytes], values: dict[bytes, bytes], unreadable: set[bytes], fences: _Fences
+        self,
+        keys: list[bytes],
+        values: dict[bytes, bytes],
+        unreadable: set[bytes],
+        stop_keys: _StopKeys,
     ) -> None:
         super().__init__(keys, values)
         self._unreadable = unreadable
-        self._fences = fences
+        self._stop_keys = stop_keys
 
     def get(self, key: bytes) -> bytes | None:
         _check_readable(key, self._unreadable)
@@ -277,7 +281,7 @@ class _View(MemoryView):
 
     def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> MemoryCursor:
         items = list(super().iterate(start, end, reverse=reverse))
-        pauses = [(k, None) for k in self._fences if start <= k < end and k not in self._values]
+        pauses = [(k, None) for k in self._stop_keys if start <= k < end and k not in self._values]
         if pauses:
             items = sorted(items + pauses, key=lambda pair: pair[0], reverse=reverse)
         return _Cursor(items, self._unreadable)
@@ -299,7 +303,7 @@ class SimEngine(MemoryEngine):
         self._on_sync = on_sync
         self._is_in_thread = is_in_thread
         self._is_slow = is_slow
-        self._fences: dict[bytes, _Fences] = {}  # by the first byte
+        self._stop_keys: dict[bytes, _StopKeys] = {}  # by the first byte
         self._is_failed = False  # once a write failed all do, as in LevelDB
         super().write(list(self._store.durable.items()))
         for mutations, _ in self._store.batches:
@@ -318,14 +322,14 @@ class SimEngine(MemoryEngine):
 
     def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> MemoryCursor:
         view = _View(
-            self._keys, self._values, self._store.unreadable, self._fences.get(start[:1], {})
+            self._keys, self._values, self._store.unreadable, self._stop_keys.get(start[:1], {})
         )
         return view.walk(start, end, reverse=reverse)
 
     def snapshot(self) -> MemoryView:
         self._shared = True
-        fences = {key: None for kind in self._fences.values() for key in kind}
-        return _View(self._keys, self._values, self._store.unreadable, fences)
+        stop_keys = {key: None for kind in self._stop_keys.values() for key in kind}
+        return _View(self._keys, self._values, self._store.unreadable, stop_keys)
 
     def raw(self, start: bytes, end: bytes) -> Iterable[tuple[bytes, bytes]]:
         """What the simulator sees there, whatever the disk returns."""
@@ -346,10 +350,10 @@ class SimEngine(MemoryEngine):
         super().write(batch)
         for key, value in batch:
             if value is None:
-                fences = self._fences.setdefault(key[:1], {})
-                fences[key] = None
-                if len(fences) > FENCES_MAX:
-                    del fences[next(iter(fences))]
+                stop_keys = self._stop_keys.setdefault(key[:1], {})
+                stop_keys[key] = None
+                if len(stop_keys) > STOP_KEYS_MAX:
+                    del stop_keys[next(iter(stop_keys))]
         self.budget.take(sum(RECORD_BYTES + len(value or b"") for _, value in batch))
         if sync:
             self._on_sync()

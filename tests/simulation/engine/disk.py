@@ -20,7 +20,7 @@ KILL_POINTS = (
     (LevelEngine, "write"),
     (LevelEngine, "make_durable"),
     (LevelEngine, "_compact_step"),
-    (LevelEngine, "_remove_fences"),
+    (LevelEngine, "_remove_stop_keys"),
     (LevelEngine, "_touch"),
     (FileDirectory, "append"),
     (FileDirectory, "remove"),

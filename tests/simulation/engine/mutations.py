@@ -17,11 +17,17 @@ REWRITES = {
     "thinning deletes a key that was written again": (
         "wrong",
         LevelEngine,
-        "_remove_fences",
-        "== FENCE",
+        "_remove_stop_keys",
+        "== STOP_VALUE",
         "",
     ),
-    "a snapshot shows fences": ("wrong-get", LevelSnapshot, "get", "value == FENCE", "False"),
+    "a snapshot shows stop keys": (
+        "wrong-get",
+        LevelSnapshot,
+        "get",
+        "value == STOP_VALUE",
+        "False",
+    ),
     "the filter lacks the keys from before a load": (
         "wrong-get",
         AbsentKeys,

@@ -15,12 +15,12 @@ CHOICES = {
         "WINDOW_KEYS_MIN": (0, 0, 3),
         "KEYSPACES_MAX": (2, 100, 100),
     },
-    "fences": {
+    "stop_keys": {
         "SPACING": (1, 3, 16),
         "GAP_BYTES": (0, 2000, UNREACHED),
-        "UNFENCED_DELETIONS": (0, 0, 50, UNREACHED),
-        "THINNING_FENCES_MIN": (1, 20),
-        "RUN_FENCES_MAX": (2, 64),
+        "PLAIN_DELETIONS": (0, 0, 50, UNREACHED),
+        "THINNING_STOP_KEYS_MIN": (1, 20),
+        "RUN_STOP_KEYS_MAX": (2, 64),
     },
     "range_cache": {
         "STEPS_MAX": (3, 32),

@@ -163,7 +163,7 @@ def test_a_large_snapshot_loses_its_name_at_once(tmp_path, monkeypatch):
     ("version", "format_max", "stored"),
     [(1, 3, [3]), (2, 3, [3]), (2, 2, []), (1, 1, []), (3, 1, [])],
 )
-def test_fences_need_format_3_which_an_operator_can_hold_back(version, format_max, stored):
+def test_stop_keys_need_format_3_which_an_operator_can_hold_back(version, format_max, stored):
     identity, seen = Identity(version=version, node_id="n.a", name="n", az="az1"), []
     disk_answers = threading.Event()
 
@@ -172,11 +172,11 @@ def test_fences_need_format_3_which_an_operator_can_hold_back(version, format_ma
         seen.append(identity)
 
     async def first_deletions():
-        answers = [presence.use_fences(), presence.use_fences()]
+        answers = [presence.use_stop_keys(), presence.use_stop_keys()]
         disk_answers.set()
         return answers
 
     presence = Presence(identity, store, format_max=format_max)
     assert asyncio.run(first_deletions()) == [version == 3] * 2, "none before it is durable"
-    assert presence.use_fences() == (3 in (version, format_max))
+    assert presence.use_stop_keys() == (3 in (version, format_max))
     assert [each.version for each in seen] == stored

@@ -1,4 +1,4 @@
-"""Fences keep LevelDB's iterators from passing long runs of deleted keys, and never show as records."""
+"""Stop keys keep LevelDB's iterators from passing long runs of deleted keys, and never show as records."""
 
 import asyncio
 import random
@@ -7,11 +7,11 @@ from itertools import count, pairwise
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import fences
+from storagenode.engines import stop_keys
 from storagenode.engines.bulk_writes import STEP_BYTES, deletion_steps, write_paced
-from storagenode.engines.fences import FENCE, SPACING, thinned
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.engines.stop_keys import SPACING, STOP_VALUE, thinned
 
 KEYS = 4_000
 ALL = (b"", b"\xff")
@@ -22,15 +22,15 @@ def key(number):
 
 
 def open_engine(path, may_write=lambda: True):
-    """An engine whose clock runs so fast that a walk pauses at every second fence."""
+    """An engine whose clock runs so fast that a walk pauses at every second stop key."""
     engine = LevelEngine(path, now=count().__next__)
-    engine._fences.allow(may_write)
+    engine._stop_keys.allow(may_write)
     return engine
 
 
 @pytest.fixture
 def engine(tmp_path, monkeypatch):
-    monkeypatch.setattr(fences, "UNFENCED_DELETIONS", 0)
+    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
     opened = open_engine(tmp_path / "engine")
     yield opened
     opened.close()
@@ -42,8 +42,8 @@ def bury(engine, numbers, size=10):
     engine.write([(key(number), None) for number in numbers])
 
 
-def stored_fences(engine):
-    return [found for found, value in engine._db.iterator() if value == FENCE]
+def stored_stop_keys(engine):
+    return [found for found, value in engine._db.iterator() if value == STOP_VALUE]
 
 
 @pytest.mark.parametrize("reverse", [False, True])
@@ -57,7 +57,7 @@ def test_a_walk_pauses_often_among_keys_that_were_deleted_in_any_order(engine, r
         assert list(view.iterate(*ALL, reverse=reverse)) == []
 
 
-def test_a_cursor_ends_at_the_first_fence_behind_its_range(engine):
+def test_a_cursor_ends_at_the_first_stop_key_behind_its_range(engine):
     engine.write([(b"c", b"alive")])
     bury(engine, range(KEYS))
     cursor = engine.iterate(b"c", b"d")
@@ -67,14 +67,14 @@ def test_a_cursor_ends_at_the_first_fence_behind_its_range(engine):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_engine_shows_what_the_reference_shows(engine, seed, monkeypatch):
-    monkeypatch.setattr(fences, "SPACING", 2)
+    monkeypatch.setattr(stop_keys, "SPACING", 2)
     chance, reference = random.Random(seed), MemoryEngine()
     for round_number in range(30):
         batch = [(key(chance.randrange(60)), chance.choice([None, b"", b"v"])) for _ in range(20)]
         engine.write(batch)
         reference.write(batch)
         if round_number % 10 == 9:
-            asyncio.run(engine.thin_fences())
+            asyncio.run(engine.thin_stop_keys())
         start, end = sorted(key(chance.randrange(61)) for _ in range(2))
         for view in (engine, engine.snapshot()):
             for reverse in (False, True):
@@ -87,45 +87,45 @@ def test_the_engine_shows_what_the_reference_shows(engine, seed, monkeypatch):
             ]
 
 
-def test_thinning_leaves_a_fence_for_each_gap_and_none_once_the_dead_are_compacted(engine):
+def test_thinning_leaves_a_stop_key_for_each_gap_and_none_once_the_dead_are_compacted(engine):
     bury(engine, range(KEYS), size=1000)
-    assert len(stored_fences(engine)) > KEYS / SPACING / 2
-    asyncio.run(engine.thin_fences())
-    kept = stored_fences(engine)
-    assert len(kept) < 2 * KEYS * 1100 / fences.GAP_BYTES
+    assert len(stored_stop_keys(engine)) > KEYS / SPACING / 2
+    asyncio.run(engine.thin_stop_keys())
+    kept = stored_stop_keys(engine)
+    assert len(kept) < 2 * KEYS * 1100 / stop_keys.GAP_BYTES
     gaps = [engine.approximate_size_bytes(a, b) for a, b in pairwise([b"", *kept, b"\xff"])]
-    assert fences.GAP_BYTES / 2 < max(gaps) <= fences.GAP_BYTES
+    assert stop_keys.GAP_BYTES / 2 < max(gaps) <= stop_keys.GAP_BYTES
     engine._db.compact_range(start=b"a", stop=b"z")
-    asyncio.run(engine.thin_fences())
-    assert stored_fences(engine) == []
+    asyncio.run(engine.thin_stop_keys())
+    assert stored_stop_keys(engine) == []
 
 
 def test_thinning_spares_a_key_that_was_written_again(engine):
     bury(engine, range(200))
-    again = stored_fences(engine)[0]
+    again = stored_stop_keys(engine)[0]
     engine.write([(again, b"new")])
-    asyncio.run(engine.thin_fences())
+    asyncio.run(engine.thin_stop_keys())
     assert list(engine.iterate(*ALL)) == [(again, b"new")]
-    assert stored_fences(engine) == []
+    assert stored_stop_keys(engine) == []
 
 
-def test_fences_of_an_earlier_process_are_hidden_and_thinned_once_a_cursor_met_them(
+def test_stop_keys_of_an_earlier_process_are_hidden_and_thinned_once_a_cursor_met_them(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(fences, "UNFENCED_DELETIONS", 0)
+    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
     first = open_engine(tmp_path)
     bury(first, range(200))
     first.close()
     second = open_engine(tmp_path)
-    assert stored_fences(second)
+    assert stored_stop_keys(second)
     assert list(second.iterate(*ALL)) == []
-    asyncio.run(second.thin_fences())
-    assert stored_fences(second) == []
+    asyncio.run(second.thin_stop_keys())
+    assert stored_stop_keys(second) == []
     second.close()
 
 
 @pytest.mark.parametrize(("deletions", "may_write"), [(KEYS, True), (3 * KEYS, False)])
-def test_few_deletions_or_an_older_format_leave_no_fence(tmp_path, deletions, may_write):
+def test_few_deletions_or_an_older_format_leave_no_stop_key(tmp_path, deletions, may_write):
     engine = open_engine(tmp_path, lambda: may_write)
     bury(engine, range(deletions))
     engine.close()
@@ -133,12 +133,12 @@ def test_few_deletions_or_an_older_format_leave_no_fence(tmp_path, deletions, ma
         assert list(plain) == []
 
 
-def test_a_fence_stays_where_its_neighbours_are_far_apart():
+def test_a_stop_key_stays_where_its_neighbours_are_far_apart():
     places = [1, 2, 3, 500, 501, 502, 1000]
     keys = [key(place) for place in places]
 
     def size_bytes(start, end):
-        return (int(end[1:] or 1001) - int(start[1:] or 0)) * fences.GAP_BYTES // 100
+        return (int(end[1:] or 1001) - int(start[1:] or 0)) * stop_keys.GAP_BYTES // 100
 
     steps = list(thinned(keys, size_bytes))
     assert [kept for _, kept in steps if kept] == [key(3), key(500), key(502), key(1000)]
@@ -146,10 +146,12 @@ def test_a_fence_stays_where_its_neighbours_are_far_apart():
 
 
 def test_deleting_a_range_passes_no_deleted_key_twice(engine, monkeypatch):
-    monkeypatch.setattr(fences, "SPACING", 1)
+    monkeypatch.setattr(stop_keys, "SPACING", 1)
     engine.write([(key(number), b"v") for number in range(-1, KEYS + 1)])
     met = []
-    monkeypatch.setattr(engine, "_fence_watch", type(engine._fence_watch)(met.append, lambda: 0))
+    monkeypatch.setattr(
+        engine, "_stop_key_watch", type(engine._stop_key_watch)(met.append, lambda: 0)
+    )
     asyncio.run(write_paced(engine, deletion_steps(engine, key(0), key(KEYS), 100)))
     assert met == []
     assert [found for found, _ in engine.iterate(*ALL)] == [key(-1), key(KEYS)]
