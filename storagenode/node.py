@@ -38,8 +38,8 @@ from storagenode.engines.cold_reads.threads import ReadThreads
 from storagenode.engines.cold_reads.waits import DiskWaits
 from storagenode.engines.engine import (
     APPLIED,
+    CLOSED,
     REMOVING,
-    TOMBSTONE,
     Engine,
     EngineFailure,
     group_key,
@@ -318,7 +318,7 @@ class Node:
             if same != (replica_id, state.start, state.table_id) or replica.end > state.end:
                 raise ReplicaRefused(f"group {group_id} is open with another replica id or range")
             return
-        if self._engine.get(group_key(TOMBSTONE, group_id)) is not None:
+        if self._engine.get(group_key(CLOSED, group_id)) is not None:
             raise ReplicaRefused(f"the replica of group {group_id} was closed for good")
         self._check_free(group_id, state)
         replica = Replica(
@@ -472,12 +472,12 @@ class Node:
 
     def closed_groups(self) -> list[int]:
         """Return the groups of which a replica was closed here."""
-        found = self._engine.iterate(group_key(TOMBSTONE, 0), TOMBSTONE + b"\xff" * 9)
+        found = self._engine.iterate(group_key(CLOSED, 0), CLOSED + b"\xff" * 9)
         return [group_of_key(key) for key, _ in found]
 
     def was_closed(self, group_id: GroupId, replica_id: ReplicaId) -> bool:
         """Whether this replica, or a later one of the group, was closed here: ids are given in order."""
-        closed = self._engine.get(group_key(TOMBSTONE, group_id))
+        closed = self._engine.get(group_key(CLOSED, group_id))
         return closed is not None and replica_id <= msgspec.msgpack.decode(closed, type=int)
 
     async def close_replica(self, group_id: GroupId, replica_id: ReplicaId | None = None) -> None:
@@ -494,7 +494,7 @@ class Node:
         start, end = replica.start, replica.end
         self._engine.write(
             [
-                (group_key(TOMBSTONE, group_id), msgspec.msgpack.encode(replica.replica_id)),
+                (group_key(CLOSED, group_id), msgspec.msgpack.encode(replica.replica_id)),
                 (group_key(REMOVING, group_id), msgspec.msgpack.encode((start, end))),
                 (group_key(APPLIED, group_id), None),
                 *without_notes(group_id),

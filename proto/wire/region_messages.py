@@ -238,13 +238,13 @@ class RepairPage(msgspec.Struct, array_like=True, tag=56, gc=False, frozen=True)
 
 
 class DeletionStats(msgspec.Struct, array_like=True, gc=False, frozen=True):
-    """The deletions that a partition remembers, as its leader has counted them.
+    """A partition's tombstones, as its leader has counted them.
 
     Attributes:
         count: How many there are. It can be about an eighth too high, and is too low just after a start.
         size_bytes: What they take on one disk.
         oldest_us: None of them was stored before this time.
-        fullness: How much of its bound the table's deletions take on the leader's node. 1 is all of it.
+        fullness: How much of its bound the table's tombstones take on the leader's node. 1 is all of it.
         forgotten_us: See `FeedState`.
     """
 

@@ -32,12 +32,12 @@ from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.global_indexes.schedule import IndexSchedule
-from storagenode.workers.regions.deletions import DeletionKeeper, default_bytes_max
 from storagenode.workers.regions.pace import Pace
 from storagenode.workers.regions.puller import RegionPuller
 from storagenode.workers.regions.sender import RegionChannels, RegionSender
 from storagenode.workers.regions.source import RepairSource
 from storagenode.workers.regions.steps import Shared
+from storagenode.workers.regions.tombstones import TombstoneKeeper, default_bytes_max
 from storagenode.workers.regions.version_pages import VersionPages
 from storagenode.workers.streams.destinations import DestinationBacklogs
 from storagenode.workers.streams.retention import StreamRetention
@@ -141,7 +141,7 @@ class GlobalTables(Feature):
             options.region_backlog_max,
             on_latency=counting.replicated,
         )
-        self._deletions = DeletionKeeper(
+        self._tombstones = TombstoneKeeper(
             core.node,
             core.engine,
             platform.deletion_clock,
@@ -158,8 +158,8 @@ class GlobalTables(Feature):
         return {AskVersions: self._versions.answer}
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
-        """Return the tasks that forget and bound remembered deletions."""
-        return (self._deletions.run, self._deletions.watch_bound)
+        """Return the tasks that forget and bound tombstones."""
+        return (self._tombstones.run, self._tombstones.watch_bound)
 
     async def stop(self) -> None:
         """Close the channels to other regions."""

@@ -45,7 +45,7 @@ class Options:
         region_copy_rate: Bytes per second that are copied to and from other regions; 0: no limit.
         region_repair_interval_s: How often global tables are repaired from other regions; 0: only on request.
         region_backlog_max: Changes that a partition keeps for a region that is away.
-        region_deletions_max: Bytes of deletions that the node remembers for other regions; 0: a share of its disk.
+        region_deletions_max: Bytes of tombstones that the node keeps for other regions; 0: a share of its disk.
         archive_interval_s: How often a partition writes its changes to the backup store.
         archive_copy_rate: Bytes per second that are read for base copies; 0: no limit.
         archive_backlog_max: Changes that a partition keeps while the backup store is away.

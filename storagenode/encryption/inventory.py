@@ -32,14 +32,14 @@ KEY_KINDS: Final = {
     engine.EXPIRY: Stored(Protection.PLAIN, "no value"),
     engine.FEED: Stored(Protection.RECORD, "the images of a changed item"),
     engine.APPLIED: Stored(Protection.PLAIN, "an index and a term of a log"),
-    engine.DELETED: Stored(Protection.PLAIN, "the time of a deletion"),
+    engine.TOMBSTONES: Stored(Protection.PLAIN, "the time of a deletion"),
     engine.INSTALLING: Stored(Protection.PLAIN, "a file's name and ranges of keys"),
     engine.COPYING: Stored(Protection.NODE_KEY, "a copy's position, and at its end a checkpoint"),
     engine.TOKENS: Stored(Protection.PLAIN, "the digest of a transaction's request"),
     engine.BLOB_FILES: Stored(Protection.PLAIN, "a blob file's size and range of keys"),
     engine.REMOVING: Stored(Protection.PLAIN, "a range of keys"),
     engine.SPARE: Stored(Protection.PLAIN, "a range of keys"),
-    engine.TOMBSTONE: Stored(Protection.PLAIN, "a replica's id"),
+    engine.CLOSED: Stored(Protection.PLAIN, "a replica's id"),
     engine.GIVEN_UP: Stored(Protection.PLAIN, "node ids"),
     # A starting node reads this before it has any table's secret. Release 0.8.0 wrote it plain on every disk.
     engine.RESTARTING: Stored(

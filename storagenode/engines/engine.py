@@ -7,8 +7,8 @@ One engine serves every partition group of a node. Keys of this module's users:
                                              an item that expires then (no value)
     f <group u64 BE> <position u64 BE>       a change feed record (`feed.records`)
     g <group u64 BE>                         what was applied last (`log_entries.AppliedState`)
-    h <keyspace key>                         when an item was deleted that has replicas in other regions
-                                             (`replicas.versions`)
+    h <keyspace key>                         a tombstone: when an item was deleted that has replicas in other
+                                             regions (`replicas.versions`)
     i <group u64 BE>                         the same as `j`, of or for older releases (`snapshots.staging_files`)
     j <group u64 BE>                         a copy has overwritten the replica's state (`snapshots.installing`)
     k <generation u32 BE> <keyspace key of its anchor, escaped> <token>
@@ -16,7 +16,7 @@ One engine serves every partition group of a node. Keys of this module's users:
     l <file u32 BE>                          a blob file (`blobs.formats`); the engine's own
     r <group u64 BE>                         a closed replica whose range is still to be deleted
     s <group u64 BE>                         records that wait for this child of a split (`snapshots.spare_ranges`)
-    t <group u64 BE>                         tombstone: this node's replica of the group was closed for good
+    t <group u64 BE>                         this node's replica of the group was closed for good
     u                                        the disks that were given up (`network.given_up`)
     w <group u64 BE>                         the group is being restarted (`groups.restarts`)
 
@@ -44,14 +44,14 @@ DATA = b"d"
 EXPIRY = b"e"
 FEED = b"f"
 APPLIED = b"g"
-DELETED = b"h"
+TOMBSTONES = b"h"
 INSTALLING = b"i"
 COPYING = b"j"
 TOKENS = b"k"
 BLOB_FILES = b"l"
 REMOVING = b"r"
 SPARE = b"s"
-TOMBSTONE = b"t"
+CLOSED = b"t"
 GIVEN_UP = b"u"
 RESTARTING = b"w"
 
@@ -442,6 +442,6 @@ def data_range(start: bytes, end: bytes) -> tuple[bytes, bytes]:
     return DATA + start, DATA + end
 
 
-def deleted_range(start: bytes, end: bytes) -> tuple[bytes, bytes]:
-    """Return the range [start, end) of the deletion records for a keyspace range."""
-    return DELETED + start, DELETED + end
+def tombstone_range(start: bytes, end: bytes) -> tuple[bytes, bytes]:
+    """Return the range [start, end) of the tombstones for a keyspace range."""
+    return TOMBSTONES + start, TOMBSTONES + end

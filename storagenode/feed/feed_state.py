@@ -84,7 +84,7 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     @property
     def is_global(self) -> bool:
-        """Whether the table has a global id. Its deletions are then remembered, with or without other replicas."""
+        """Whether the table has a global id. Its deletions leave tombstones, with or without other replicas."""
         return self.rules is not None and self.rules.replication is not None
 
     @property
@@ -132,7 +132,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
         rules, shards, bases, trimmed, expiry_generation, expiry_prepared, sent, repairs: See `FeedState`.
         holders, expired: See `FeedState`.
         sources: What an index's partition remembers of these sources from now on.
-        forgotten: Keyspace keys of items whose deletions need not be remembered any more.
+        forgotten: Keyspace keys of items whose tombstones are no longer needed.
         archived: See `FeedState`; a value without a folder stands for no archive.
         forgotten_us: The time stamp of the newest of those deletions. Releases before 0.13.0 leave it 0.
     """

@@ -96,7 +96,7 @@ class Recorder:
             rules: The table's rules; None: everything is recorded whole, as in the catalog's feed.
             images: What records must hold for all consumers under these rules (`Consumers.images`).
             has_undo: Whether to record whole old items in any case (`Archived.needs_undo`).
-            refuses_deletions: In a global table, returns whether its remembered deletions are at their bound.
+            refuses_deletions: In a global table, returns whether its tombstones are at their bound.
         """
         self._refuses_deletions = refuses_deletions
         self._has_undo = has_undo

@@ -20,7 +20,7 @@ from raft.group import GroupId, GroupStatus, LogStorage, Role
 from runtime.process.exposition import lazily
 from storagenode.engines.cold_reads.threads import Lane
 from storagenode.engines.cold_reads.waits import DiskWaits
-from storagenode.engines.engine import DATA, DELETED, FEED, Engine
+from storagenode.engines.engine import DATA, FEED, TOMBSTONES, Engine
 from storagenode.groups.metrics import group_metrics
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
@@ -361,7 +361,7 @@ class NodeCollector(Collector):
         size = GaugeMetricFamily(
             f"{_PREFIX}engine_size_bytes", "About what the engine has on disk.", labels=["content"]
         )
-        for name, prefix in (("items", DATA), ("feed", FEED), ("deletions", DELETED)):
+        for name, prefix in (("items", DATA), ("feed", FEED), ("deletions", TOMBSTONES)):
             end = bytes([prefix[0] + 1])
             size.add_metric([name], self._engine.approximate_size_bytes(prefix, end))
         yield size

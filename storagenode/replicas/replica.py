@@ -30,7 +30,6 @@ from storagenode.feed.readers import RECORDS_KEPT
 from storagenode.replicas.batch_pacing import BatchPacing
 from storagenode.replicas.capture import Capture as Capture
 from storagenode.replicas.context import ReplicaContext
-from storagenode.replicas.deletion_tally import DeletionTally
 from storagenode.replicas.feed_mutations import lowest, noted_expiries, recorded_changes, trimmed
 from storagenode.replicas.feed_requests import FeedRequests
 from storagenode.replicas.leading.feed import NO_BATCH, ExpiryPage, FeedMaker
@@ -60,6 +59,7 @@ from storagenode.replicas.splits import (
 )
 from storagenode.replicas.stats import Sender, stats_reply
 from storagenode.replicas.status import ReplicaStatus
+from storagenode.replicas.tombstone_tally import TombstoneTally
 from storagenode.replicas.versions import forgetting_mutations, versioned_mutations, written_after
 from storagenode.transactions.transaction_state import Transactions
 
@@ -99,7 +99,7 @@ class Replica:
         pacing: Spaces out the batches of those sources.
         transactions: Marks and decisions of transactions; `deciding` is the leader's view of them.
         deletions: When a key was last deleted, for each of 256 buckets of keys. Transactional reads compare it.
-        tally: Counts the deletions that it remembers for other regions.
+        tally: Counts the tombstones that it keeps for other regions.
         past_splits: Parts of the range that went to other partitions.
         pending_children: The split-off parts that are still to begin on this node.
         senders: The senders of its changes to other regions, by region, as long as it leads.
@@ -175,7 +175,7 @@ class Replica:
         self._notes: dict[int, FeedBatch] = {}
         self.transactions = Transactions(state.transactions)
         self.deletions: list[int] = [state.timestamp or 1] * DELETIONS  # (0 would be `CHANGING`)
-        self.tally = DeletionTally()
+        self.tally = TombstoneTally()
         self.past_splits = state.past_splits
         self.redirects.load(state.past_splits)
         self.feed_position = state.feed_position

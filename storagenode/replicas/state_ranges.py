@@ -5,32 +5,32 @@ from datamodel.items.stored_items import check_record, open_feed_record
 from storagenode.encryption.cipher import ENCRYPTED_KINDS, TABLE_MARK, check_table_value
 from storagenode.engines.engine import (
     DATA,
-    DELETED,
     EXPIRY,
     GENERATIONS_MAX,
     TOKENS,
+    TOMBSTONES,
     Range,
     View,
     data_range,
-    deleted_range,
     expiry_range,
     feed_range,
     token_generations,
     token_range,
+    tombstone_range,
 )
 from storagenode.replicas.log_entries import ReplicaState
-from storagenode.replicas.versions import deleted_version
+from storagenode.replicas.versions import tombstone_version
 from storagenode.transactions.transaction_state import token_digest
 
 
 def state_ranges(group: int, state: ReplicaState) -> list[Range]:
-    """Return the key ranges of a replica's records, in order: items, expiries, feed, deletions, tokens."""
+    """Return the key ranges of a replica's records, in order: items, expiries, feed, tombstones, tokens."""
     generation, tokens = state.feed.expiry_generation, state.transactions.generation
     return [
         data_range(state.start, state.end),
         expiry_range(group, generation, generation + 1),
         feed_range(group),
-        deleted_range(state.start, state.end),
+        tombstone_range(state.start, state.end),
         *(token_range(g, state.start, state.end) for g in range(max(tokens - 1, 0), tokens + 1)),
     ]
 
@@ -41,7 +41,7 @@ def all_ranges(view: View, group: int, start: bytes, end: bytes) -> list[Range]:
         data_range(start, end),
         expiry_range(group, 0, GENERATIONS_MAX),
         feed_range(group),
-        deleted_range(start, end),
+        tombstone_range(start, end),
         *(token_range(each, start, end) for each in token_generations(view)),
     ]
 
@@ -52,7 +52,7 @@ def future_ranges(group: int, start: bytes, end: bytes) -> list[Range]:
         data_range(start, end),
         expiry_range(group, 0, GENERATIONS_MAX),
         feed_range(group),
-        deleted_range(start, end),
+        tombstone_range(start, end),
         (TOKENS, token_range(GENERATIONS_MAX, start, end)[1]),
     ]
 
@@ -69,8 +69,8 @@ def check_state_record(key: bytes, value: bytes) -> None:
         check_record(value, "item")
     elif key.startswith(TOKENS):
         token_digest(value)
-    elif key.startswith(DELETED):
-        deleted_version(value)
+    elif key.startswith(TOMBSTONES):
+        tombstone_version(value)
     elif not key.startswith(EXPIRY):
         open_feed_record(value)
     elif value:

@@ -10,7 +10,7 @@ from raft.group import GroupId
 from storagenode.engines.engine import View, feed_key
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import decode_feed_record
-from storagenode.replicas.deletion_tally import DeletionTally
+from storagenode.replicas.tombstone_tally import TombstoneTally
 
 
 class Sender(Protocol):
@@ -55,7 +55,7 @@ class Measured(Sends, Protocol):
     sources: dict[int, FeedBatch]
     feed: FeedState
     written_us: int | None
-    tally: DeletionTally
+    tally: TombstoneTally
     repair_waits: dict[str, str]
 
     @property
@@ -88,11 +88,11 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         RepairReport(
             of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits), of.written_us
         ),
-        deletions=_deletions(of.tally, of.feed) if of.feed.is_global else None,
+        deletions=_tombstones(of.tally, of.feed) if of.feed.is_global else None,
     )
 
 
-def _deletions(tally: DeletionTally, feed: FeedState) -> DeletionStats:
+def _tombstones(tally: TombstoneTally, feed: FeedState) -> DeletionStats:
     sums = tally.sums
     return DeletionStats(
         sums.count, sums.size_bytes, sums.oldest_us, tally.fullness, feed.forgotten_us

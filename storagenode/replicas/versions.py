@@ -1,13 +1,13 @@
 """The stored versions of items in a table that has replicas in other regions. Pure.
 
-An item's version is the time stamp and the region in the header of its record. A deletion leaves a record under a
-key of its own, so that an older version that arrives late cannot bring the item back:
+An item's version is the time stamp and the region in the header of its record. A deletion leaves a *tombstone*
+under a key of its own, so that an older version that arrives late cannot bring the item back:
 
-    deletion = time stamp u64 · region u16 · [stored time u64] · checksum u32
+    tombstone = time stamp u64 · region u16 · [stored time u64] · checksum u32
 
 That record stays if the item is written again, and is then the older one. Tables without replicas have none.
 
-A deletion is forgotten by the time at which this region stored it. For a client's deletion that is its time stamp.
+A tombstone is forgotten by the time at which this region stored it. For a client's deletion that is its time stamp.
 Another region's may arrive late, and an expiry has the version just above the one that expired (`expiry_version`),
 so these two have a stored time. Older releases take that form for damage, so only a log entry of `TIMED_VERSION`
 writes it.
@@ -25,15 +25,15 @@ from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.region_messages import RegionRule, Version
-from storagenode.engines.engine import DATA, DELETED, Mutation, View
-from storagenode.replicas.deletion_tally import DeletionTally
+from storagenode.engines.engine import DATA, TOMBSTONES, Mutation, View
 from storagenode.replicas.log_entries import TIMED_VERSION, Entry, WriteOutcome
+from storagenode.replicas.tombstone_tally import TombstoneTally
 
 NO_VERSION: Final[Version] = (0, 0)
 """A version that is older than every write."""
 
-Deletion: TypeAlias = tuple[bytes, Version]
-"""An item's key, and the version of its deletion as it is stored."""
+Tombstone: TypeAlias = tuple[bytes, Version]
+"""An item's key, and the version of its tombstone as it is stored."""
 
 _VERSION = struct.Struct(">QH")
 _TIMED = struct.Struct(">QHQ")
@@ -58,14 +58,14 @@ def expiry_version(expired: Version, regions: Collection[int]) -> Version:
             return timestamp, number
 
 
-def deletion_record(version: Version, stored_us: int = 0) -> bytes:
+def tombstone_record(version: Version, stored_us: int = 0) -> bytes:
     """What is stored of an item that was deleted; with a stored time unless that is 0."""
     body = _TIMED.pack(*version, stored_us) if stored_us else _VERSION.pack(*version)
     return body + crc32(body).to_bytes(4, "big")
 
 
-def deleted_version(record: bytes) -> Version:
-    """Time stamp and region of a deletion.
+def tombstone_version(record: bytes) -> Version:
+    """Time stamp and region of a tombstone.
 
     Raises:
         Corruption: The record is damaged.
@@ -78,9 +78,9 @@ def deleted_version(record: bytes) -> Version:
     return timestamp, region
 
 
-def deletion_stored_us(record: bytes) -> int:
-    """Return when a deletion was stored; its time stamp if the record does not say. Raises `Corruption`."""
-    timestamp, _ = deleted_version(record)
+def tombstone_stored_us(record: bytes) -> int:
+    """Return when a tombstone was stored; its time stamp if the record does not say. Raises `Corruption`."""
+    timestamp, _ = tombstone_version(record)
     return int.from_bytes(record[_VERSION.size : -4], "big") or timestamp
 
 
@@ -99,15 +99,15 @@ def stored_version(view: View, key: bytes, region: int) -> Version:
     record = view.get(DATA + key)
     if record is not None:
         found = record_timestamp(record), record_region(record) or region
-    deletion = view.get(DELETED + key)
-    if deletion is not None:
-        timestamp, of = deleted_version(deletion)
+    tombstone = view.get(TOMBSTONES + key)
+    if tombstone is not None:
+        timestamp, of = tombstone_version(tombstone)
         found = max(found, (timestamp, of or region))
     return found
 
 
 def versioned_mutations(
-    outcome: WriteOutcome, entry: Entry, index: int, tally: DeletionTally
+    outcome: WriteOutcome, entry: Entry, index: int, tally: TombstoneTally
 ) -> list[Mutation]:
     """What a write leaves in the engine in a table that has replicas.
 
@@ -115,7 +115,7 @@ def versioned_mutations(
         outcome: What it does.
         entry: The log entry that has it.
         index: Index of the log entry.
-        tally: Counts the deletions.
+        tally: Counts the tombstones.
     """
     versions = {key: (time, region) for key, time, region in outcome.versions or ()}
     own = entry.timestamp, 0
@@ -127,12 +127,12 @@ def versioned_mutations(
             continue
         mutations.append((DATA + key, None))
         if key not in versions and part_of(key) == ITEMS_PART:
-            mutations.append((DELETED + key, deletion_record(own)))
+            mutations.append((TOMBSTONES + key, tombstone_record(own)))
             tally.add(key, entry.timestamp)
     # What is left was deleted elsewhere, whether there was something here or not.
     for key, version in versions.items():
         stored_us = entry.timestamp if entry.version >= TIMED_VERSION else 0
-        mutations.append((DELETED + key, deletion_record(version, stored_us)))
+        mutations.append((TOMBSTONES + key, tombstone_record(version, stored_us)))
         tally.add(key, stored_us or version[0])
     return mutations
 
@@ -145,8 +145,8 @@ def written_after(entry: Entry, written_us: int | None) -> int:
     return entry.timestamp if written_us is None else written_us
 
 
-def forgetting_mutations(keys: Collection[bytes], tally: DeletionTally) -> list[Mutation]:
-    """Return what drops the deletions of these keyspace keys from the engine, and take them off the tally."""
+def forgetting_mutations(keys: Collection[bytes], tally: TombstoneTally) -> list[Mutation]:
+    """Return what drops the tombstones of these keyspace keys from the engine, and take them off the tally."""
     for key in keys:
         tally.remove(key)
-    return [(DELETED + key, None) for key in keys]
+    return [(TOMBSTONES + key, None) for key in keys]

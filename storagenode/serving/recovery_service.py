@@ -16,7 +16,7 @@ from proto import control_pb2, control_pb2_grpc
 from proto.wire.messages import Hello
 from raft.group import GroupId
 from storagenode.engines.engine import (
-    TOMBSTONE,
+    CLOSED,
     Snapshot,
     SnapshotExpired,
     data_range,
@@ -31,7 +31,7 @@ from storagenode.replicas.replica import Replica
 from storagenode.serving.reports import open_transactions
 
 CHUNK_ENTRIES: Final = 500
-"""Maximum replicas, tombstones or rows in one message of a survey. A whole catalog could exceed gRPC's
+"""Maximum replicas, closed ones or rows in one message of a survey. A whole catalog could exceed gRPC's
 size limit."""
 OVERWRITTEN: Final = "an unfinished copy has overwritten a part of it"
 
@@ -185,9 +185,9 @@ def _held(replica: Replica) -> control_pb2.HeldReplica:
 
 
 def _closed(snapshot: Snapshot) -> Iterator[control_pb2.SurveyChunk.Closed]:
-    """Yield the replicas that this node has closed for good, from their tombstones."""
-    with closing(snapshot.iterate(group_key(TOMBSTONE, 0), TOMBSTONE + b"\xff" * 9)) as tombstones:
-        for key, value in tombstones:
+    """Yield the replicas that this node has closed for good."""
+    with closing(snapshot.iterate(group_key(CLOSED, 0), CLOSED + b"\xff" * 9)) as records:
+        for key, value in records:
             replica_id = msgspec.msgpack.decode(value, type=int)
             yield control_pb2.SurveyChunk.Closed(group=group_of_key(key), replica_id=replica_id)
 

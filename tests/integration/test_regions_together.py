@@ -9,8 +9,8 @@ from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.items.key_encoding import KEYSPACE_SIZE
-from storagenode.workers.regions.deletions import DeletionKeeper
 from storagenode.workers.regions.sender import RegionSender
+from storagenode.workers.regions.tombstones import TombstoneKeeper
 from tests.support.repairing import Regions, in_virtual_time, now
 
 KEYS = 40
@@ -80,7 +80,7 @@ class Play:
         if all(each.is_current for each in proofs):
             self.regions.advance_horizon(min(each.complete_us for each in proofs) - MARGIN_US)
         for region in self.regions:
-            keeper = DeletionKeeper(region, region.engine, lambda: 1.0, 1 << 30)
+            keeper = TombstoneKeeper(region, region.engine, lambda: 1.0, 1 << 30)
             for replica in region.replicas.values():
                 region.spawn(keeper.look(replica))
         await self.regions.run(0.1)

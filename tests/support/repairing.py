@@ -37,7 +37,7 @@ from router.regions.pulls import answer_pull
 from runtime.cluster.item_versions import NotReadable, TableKeys
 from runtime.cluster.proofs import proof_of
 from runtime.cluster.table_rules import local_index_rules, table_rules
-from storagenode.engines.engine import DELETED, data_range, deleted_range
+from storagenode.engines.engine import TOMBSTONES, data_range, tombstone_range
 from storagenode.feed.feed_state import first_state
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.workers.regions.pace import Pace
@@ -179,7 +179,7 @@ class Region(Partitions):
         lost.stop()
         row = self.view.partitions(lost.table_id).find(lost.start)
         self.view.apply(row_key(row), None)
-        for bounds in (data_range(lost.start, lost.end), deleted_range(lost.start, lost.end)):
+        for bounds in (data_range(lost.start, lost.end), tombstone_range(lost.start, lost.end)):
             self.engine.write([(key, None) for key, _ in self.engine.iterate(*bounds)])
         self.begin_empty(lost.start, lost.end)
 
@@ -268,10 +268,10 @@ class Region(Partitions):
         }
 
     def deletions(self):
-        return len(list(self.engine.iterate(*deleted_range(*table_range(self.table.table_id)))))
+        return len(list(self.engine.iterate(*tombstone_range(*table_range(self.table.table_id)))))
 
     def forget(self, name):
-        self.engine.write([(DELETED + self.key(name), None)])
+        self.engine.write([(TOMBSTONES + self.key(name), None)])
 
     def proof(self):
         rows = self.view.partitions(self.table.table_id)

@@ -25,11 +25,11 @@ from storagenode.feed.feed_state import (
     remembered,
 )
 from storagenode.feed.recording import Recorder
-from storagenode.replicas.deletion_tally import DeletionTally
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart
 from storagenode.replicas.log_entries import Change, Expiry, WriteOutcome
+from storagenode.replicas.tombstone_tally import TombstoneTally
 
 FeedMaker: TypeAlias = Callable[[FeedState, int, int], FeedChange | None]
 """Computes an entry's change of the feed from the feed's state, its position and the time (Unix ms)."""
@@ -47,7 +47,7 @@ class FeedOwner(Protocol):
     feed: FeedState
     feed_position: int
     records_all: bool
-    tally: DeletionTally
+    tally: TombstoneTally
     sources: dict[int, FeedBatch]
 
     def note_source(self, batch: FeedBatch) -> None:

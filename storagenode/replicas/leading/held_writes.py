@@ -15,7 +15,7 @@ from proto.wire.transaction_messages import CANCEL, COMMIT
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.threads import Lane
 from storagenode.engines.cold_reads.waits import DiskBusy
-from storagenode.engines.engine import DATA, DELETED, View
+from storagenode.engines.engine import DATA, TOMBSTONES, View
 from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import OldItems, PendingWrite
 from storagenode.replicas.leading.transactions import LeaderTransactions
@@ -32,7 +32,7 @@ def keys_read_by(request: Write, transactions: LeaderTransactions) -> list[bytes
     if request.local_indexes:
         keys += dict.fromkeys(DATA + collection_size_key(each.key) for each in request.actions)
     if request.versions is not None:
-        keys += [DELETED + action.key for action in request.actions]
+        keys += [TOMBSTONES + action.key for action in request.actions]
     return keys
 
 

@@ -14,7 +14,7 @@ from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Reason, Refused, Write
 from proto.wire.region_messages import TOO_OLD, Version
-from storagenode.engines.engine import DELETED, View
+from storagenode.engines.engine import TOMBSTONES, View
 from storagenode.feed.feed_state import FeedChange, FeedState, merged
 from storagenode.feed.recording import Recorder
 from storagenode.feed.repair_state import doubted_upto_us
@@ -23,7 +23,7 @@ from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
 from storagenode.replicas.leading.unchanged import record_unchanged
 from storagenode.replicas.log_entries import TIMED_VERSION
-from storagenode.replicas.versions import Deletion, deleted_version, stored_version
+from storagenode.replicas.versions import Tombstone, stored_version, tombstone_version
 
 AHEAD_MAX_US: Final = 60_000_000
 """How far a version's time stamp may be ahead of this node's clock.
@@ -31,7 +31,7 @@ AHEAD_MAX_US: Final = 60_000_000
 Later ones are refused for now: one region with a wrong clock would drag the clocks of all others along.
 """
 FORGOTTEN_MAX: Final = 1_000
-"""Maximum deletions that one log entry forgets."""
+"""Maximum tombstones that one log entry forgets."""
 
 NO_REPLICAS: Final = Refusal(
     "ResourceNotFoundException", "The table has no replicas in other regions", []
@@ -94,7 +94,7 @@ class LeaderVersions(EntryPart):
         self._overlay = overlay
         self._ask = ask
         self.pending: dict[bytes, tuple[Version, int]] = {}
-        self._to_forget: Sequence[Deletion] = ()
+        self._to_forget: Sequence[Tombstone] = ()
 
     # --- versions from elsewhere ---
 
@@ -209,11 +209,11 @@ class LeaderVersions(EntryPart):
         """Whether versions are in flight, or an entry is wanted."""
         return bool(self.pending or self._to_forget)
 
-    # --- deletions that all regions know ---
+    # --- tombstones that all regions know ---
 
-    def forget(self, deletions: Sequence[Deletion]) -> None:
-        """Forget these deletions in the next entry, unless others have replaced them."""
-        self._to_forget = deletions[:FORGOTTEN_MAX]
+    def forget(self, tombstones: Sequence[Tombstone]) -> None:
+        """Forget these tombstones in the next entry, unless others have replaced them."""
+        self._to_forget = tombstones[:FORGOTTEN_MAX]
         self._ask()
 
     @property
@@ -226,19 +226,19 @@ class LeaderVersions(EntryPart):
         del stored
         if not self._to_forget:
             return
-        deletions, self._to_forget = self._to_forget, ()
+        tombstones, self._to_forget = self._to_forget, ()
         gone: dict[bytes, int] = {}
-        for key, version in deletions:
-            record = self._view.get(DELETED + key)
+        for key, version in tombstones:
+            record = self._view.get(TOMBSTONES + key)
             is_idle = key not in self._overlay and key not in self.pending
-            if record is not None and is_idle and deleted_version(record) == version:
+            if record is not None and is_idle and tombstone_version(record) == version:
                 gone[key] = version[0]
         change = FeedChange(forgotten=list(gone), forgotten_us=max(gone.values(), default=0))
         draft.feed = merged(draft.feed, change)
 
 
 def horizon_of(feed: FeedState) -> int:
-    """Return the time up to which the table's members may have forgotten deletions; 0 if none has."""
+    """Return the time up to which the table's members may have forgotten tombstones; 0 if none has."""
     rule = feed.repair_rule
     return 0 if rule is None else rule.horizon_us
 

@@ -1,4 +1,4 @@
-"""Replication to other regions: what the leaders of a table's partitions send, and when they forget deletions.
+"""Replication to other regions: what the leaders of a table's partitions send, and when they forget tombstones.
 
 A repair pulls what sending has not brought. `puller.py` makes passes of `steps.py`, and `source.py` answers them
 in the other region. Both read with `entries.py`, within the limits of `pace.py`.

@@ -13,9 +13,9 @@ from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion
 from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION, FeedRecord
 from proto.wire.region_messages import SentTo, Version
-from storagenode.engines.engine import DELETED, View, feed_key
+from storagenode.engines.engine import TOMBSTONES, View, feed_key
 from storagenode.feed.records import decode_feed_record
-from storagenode.replicas.versions import deleted_version
+from storagenode.replicas.versions import tombstone_version
 
 RECORDS_MAX: Final = 500
 BYTES_MAX: Final = 512 << 10
@@ -133,14 +133,14 @@ def first_piece(versions: list[ItemVersion], bytes_max: int) -> tuple[list[ItemV
 
 
 def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRecord) -> None:
-    """Add an expiry with the version of its remembered deletion. The feed has only its real time."""
+    """Add an expiry with the version of its tombstone. The feed has only its real time."""
     if not source.start <= record.key < source.end:
         batch.has_gap = True
         return
-    deletion = view.get(DELETED + record.key)
-    if deletion is None:
+    tombstone = view.get(TOMBSTONES + record.key)
+    if tombstone is None:
         return  # it was forgotten because no region has the item any more
-    timestamp, region = deleted_version(deletion)
+    timestamp, region = tombstone_version(tombstone)
     if (
         timestamp <= record.timestamp
     ):  # else a later deletion has replaced it, and is sent in its turn

@@ -1,4 +1,4 @@
-"""Reads a partition's items and remembered deletions as one sequence in key order, a short page at a time.
+"""Reads a partition's items and tombstones as one sequence in key order, a short page at a time.
 
 It is pure, except that it reads the engine. Both sides of a repair read with it, and so does a comparison.
 """
@@ -13,8 +13,8 @@ from typing import Final, NamedTuple, TypeAlias
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, part_start
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from proto.wire.region_messages import Version
-from storagenode.engines.engine import DATA, DELETED, Cursor, View, data_range, deleted_range
-from storagenode.replicas.versions import deleted_version
+from storagenode.engines.engine import DATA, TOMBSTONES, Cursor, View, data_range, tombstone_range
+from storagenode.replicas.versions import tombstone_version
 
 PAGE_ENTRIES: Final = 500
 PAGE_BYTES: Final = 512 << 10
@@ -54,9 +54,9 @@ def read_page(view: View, start: bytes, end: bytes, region: int, entries_max: in
     size, previous = 0, b""
     with (
         closing(view.walk(*data_range(start, end))) as items,
-        closing(view.walk(*deleted_range(start, end))) as deletions,
+        closing(view.walk(*tombstone_range(start, end))) as tombstones,
     ):
-        for key, kind, record in merge(_items(items), _deletions(deletions)):
+        for key, kind, record in merge(_items(items), _tombstones(tombstones)):
             if key == previous:
                 continue  # the item was written again, perhaps by the log entry that had deleted it
             if kind == _PAUSE or len(entries) >= entries_max or size >= PAGE_BYTES:
@@ -65,7 +65,7 @@ def read_page(view: View, start: bytes, end: bytes, region: int, entries_max: in
                 version = record_timestamp(record), record_region(record) or region
                 entries.append((key, version, open_record(record)))
             else:
-                timestamp, number = deleted_version(record)
+                timestamp, number = tombstone_version(record)
                 entries.append((key, (timestamp, number or region), None))
             size += len(key) + len(record)
             previous = key
@@ -83,9 +83,9 @@ def _items(cursor: Cursor[bytes | None]) -> Iterator[tuple[bytes, int, bytes]]:
             cursor.skip_to(part_start(found, ITEMS_PART, len(DATA)))
 
 
-def _deletions(cursor: Cursor[bytes | None]) -> Iterator[tuple[bytes, int, bytes]]:
+def _tombstones(cursor: Cursor[bytes | None]) -> Iterator[tuple[bytes, int, bytes]]:
     for found, record in cursor:
-        key = found[len(DELETED) :]
+        key = found[len(TOMBSTONES) :]
         yield (key + b"\0", _PAUSE, b"") if record is None else (key, _DELETION, record)
 
 

@@ -27,9 +27,9 @@ from storagenode.data_directory import Identity, LastStart, Peer, Watermarks
 from storagenode.engines.engine import (
     APPLIED,
     BLOB_FILES,
+    CLOSED,
     DATA,
     GIVEN_UP,
-    TOMBSTONE,
     EngineDamage,
     EngineFailure,
     Mutation,
@@ -630,7 +630,7 @@ class Machine:
         """A few neighbouring keys of the engine cannot be read any more."""
         held = self.store.durable if self.engine is None else self.engine._values
         # These are read at the next start only, which may not come. (A real node also rereads its tables.)
-        unread = TOMBSTONE, BLOB_FILES, GIVEN_UP
+        unread = CLOSED, BLOB_FILES, GIVEN_UP
         keys = sorted(
             key for key in self.store.durable.keys() & held.keys() if not key.startswith(unread)
         )

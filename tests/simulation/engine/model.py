@@ -11,8 +11,8 @@ from typing import Any
 from storagenode.engines.engine import (
     APPLIED,
     DATA,
-    DELETED,
     REMOVING,
+    TOMBSTONES,
     Mutation,
     Range,
     View,
@@ -27,10 +27,10 @@ KEYSPACES = [
 ]
 HASHES = [each + code for each in KEYSPACES for code in (b"hash...1", b"hash...2", 8 * b"\xff")]
 _SORT_KEYS = [b"", *(b"%d" % n + zero for n in range(7) for zero in (b"", b"\0")), b"\\x41"]
-COLLECTIONS = [[prefix + end for end in _SORT_KEYS] for prefix in (*HASHES, DELETED)]
+COLLECTIONS = [[prefix + end for end in _SORT_KEYS] for prefix in (*HASHES, TOMBSTONES)]
 KEYS = [key for collection in COLLECTIONS for key in collection]
 PARTITIONS = list(pairwise(sorted([*KEYSPACES, HASHES[1], DATA + b"\xff"])))
-ALL = (DATA, DELETED + b"\xff")
+ALL = (DATA, TOMBSTONES + b"\xff")
 GROUP = 1
 COUNT = group_key(APPLIED, GROUP)
 """Each batch writes its number here."""

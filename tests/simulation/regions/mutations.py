@@ -14,21 +14,21 @@ from proto.wire.messages import Write
 from proto.wire.region_messages import SentTo, Version
 from router.regions.service import RegionService
 from runtime.cluster import table_rules
-from storagenode.engines.engine import DELETED
+from storagenode.engines.engine import TOMBSTONES
 from storagenode.feed.feed_state import configured
 from storagenode.replicas.leading.versions import LeaderVersions
 from storagenode.replicas.versions import NO_VERSION, versioned_mutations
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
-from storagenode.workers.regions import deletions
+from storagenode.workers.regions import tombstones
 from storagenode.workers.regions.batches import RegionBatch
 from storagenode.workers.regions.sender import _Sender
 from tests.simulation.patching import yes
 
 
 def _without_deletions(*args: Any) -> Any:
-    return [each for each in versioned_mutations(*args) if each[0][:1] != DELETED]
+    return [each for each in versioned_mutations(*args) if each[0][:1] != TOMBSTONES]
 
 
 async def _send_once(self: _Sender, batch: RegionBatch) -> bool:
@@ -116,7 +116,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "of two at one time the first stays": (LeaderVersions, "_known", _ties_stay),
     "older versions replace newer ones": (LeaderVersions, "_known", _last_come_last_kept),
     "what is in flight is not looked at": (LeaderVersions, "take", lambda *_: None),
-    "deletions forgotten at once": (deletions, "forgettable_us", lambda _: 1 << 62),
+    "deletions forgotten at once": (tombstones, "forgettable_us", lambda _: 1 << 62),
     "clocks that are wrong believed": (LeaderVersions, "refuses", _believe_clocks),
     "clocks of others not heeded": (LeaderVersions, "refuses", _ignore_clocks),
     "regions that left are sent to": (storagenode.replicas.leading.feed, "configured", _keep_peers),

@@ -15,8 +15,8 @@ import storagenode.replicas.leading.versions
 import storagenode.workers.expiry.other_regions
 import storagenode.workers.expiry.turns
 import storagenode.workers.regions.batches
-import storagenode.workers.regions.deletions
 import storagenode.workers.regions.sender
+import storagenode.workers.regions.tombstones
 from admin.control.regions import horizon, requests
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.regions import region_number
@@ -25,7 +25,7 @@ from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from router.regions import pulls
-from storagenode.engines.engine import DATA, data_range, deleted_range
+from storagenode.engines.engine import DATA, data_range, tombstone_range
 from storagenode.replicas.replica import Replica
 from storagenode.workers.regions import puller, source, steps
 from tests.simulation.clusters import checks as cluster_checks
@@ -60,8 +60,8 @@ SMALL = (
     (storagenode.workers.regions.sender, "NOTE_S", 0.3),
     (storagenode.workers.regions.sender, "BYTES_MAX", 3_000),
     (storagenode.workers.regions.batches, "RECORDS_MAX", 4),
-    (storagenode.workers.regions.deletions, "INTERVAL_S", 0.7),
-    (storagenode.workers.regions.deletions, "FORGOTTEN_MAX", 2),
+    (storagenode.workers.regions.tombstones, "INTERVAL_S", 0.7),
+    (storagenode.workers.regions.tombstones, "FORGOTTEN_MAX", 2),
     (storagenode.workers.expiry.other_regions, "ASK_TIMEOUT_S", 2.0),
     (storagenode.workers.expiry.turns, "TIMEOUT_S", 7.0),
     (admin.control.tables.exchanges, "TIMEOUT_S", 2.0),
@@ -127,7 +127,7 @@ class Region(Cluster):
                     if part_of(key, len(DATA)) == ITEMS_PART:
                         version = record_timestamp(record), record_region(record) or number
                         found[key[len(DATA) + KEYSPACE_SIZE :]] = version, open_record(record)
-                deletions += len(list(engine.raw(*deleted_range(replica.start, replica.end))))
+                deletions += len(list(engine.raw(*tombstone_range(replica.start, replica.end))))
         return found, deletions
 
     def difference(self) -> str:

@@ -14,7 +14,7 @@ import router.regions.service
 from admin.control.regions import horizon
 from admin.control.regions.restores import restore_notes
 from proto import admin_pb2
-from storagenode.engines.engine import deleted_range
+from storagenode.engines.engine import tombstone_range
 from storagenode.workers.regions import puller
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import (
@@ -230,7 +230,7 @@ class Scene:
     def deletions(self) -> int:
         """The most deletions that a storage node of `a` or `c` remembers."""
         engines = (node.machine.engine for each in (self.a, self.c) for node in each.nodes)
-        everything = deleted_range(b"", b"\xff")
+        everything = tombstone_range(b"", b"\xff")
         return max(len(list(each.raw(*everything))) for each in engines if each is not None)
 
     def forget_deletions(self, among: str = "abc") -> None:

@@ -8,7 +8,7 @@ import pytest
 from admin.control.regions import horizon
 from datamodel.catalog.global_tables.repairs import horizon_us
 from storagenode.feed.recording import DELETIONS_FULL
-from storagenode.workers.regions import deletions
+from storagenode.workers.regions import tombstones
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, contents, delete, images_of, put
 from tests.simulation.regions.restores import HOURS_S, TABLE, play
@@ -104,7 +104,7 @@ def test_a_copy_brings_back_nothing_that_was_forgotten_without_a_horizon():
         scene.agree()
         scene.delete(scene.a, "forgotten", "unsent")
         scene.agree()
-        with mock.patch.object(deletions, "forgettable_us", return_value=1 << 62):
+        with mock.patch.object(tombstones, "forgettable_us", return_value=1 << 62):
             scene.write(scene.a, later=1)
             scene.until(lambda: not scene.deletions(), "deletions-stay")
         scene.pass_time(HOURS_S)

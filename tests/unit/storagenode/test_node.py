@@ -24,7 +24,7 @@ from proto.wire.places import ReplicaAddress
 from proto.wire.route_messages import AskLeaders, Leaders
 from raft.group import Configuration, GroupId, LogIndex, Member, NodeId, RecoveredGroup, ReplicaId
 from storagenode.data_directory import Peer
-from storagenode.engines.engine import APPLIED, DATA, REMOVING, TOMBSTONE, group_key
+from storagenode.engines.engine import APPLIED, CLOSED, DATA, REMOVING, group_key
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.network.forwarding import Forwarding
 from storagenode.node import ReplicaRefused
@@ -227,13 +227,13 @@ def test_closing_deletes_the_data_and_is_for_good(rig, tmp_path):
     rig.work[0].close()
     assert dict(later.engine.iterate(b"", b"\xff")) == {
         DATA + b"zz": b"another partition's",
-        group_key(TOMBSTONE, 7): b"\x01",
+        group_key(CLOSED, 7): b"\x01",
     }
 
 
-def test_a_crash_between_tombstone_and_log(tmp_path):
+def test_a_crash_between_the_record_of_closing_and_the_log(tmp_path):
     engine = MemoryEngine()
-    engine.write([(group_key(TOMBSTONE, 7), b"\x01")])
+    engine.write([(group_key(CLOSED, 7), b"\x01")])
     engine.write([(group_key(REMOVING, 7), msgspec.msgpack.encode((b"a", b"z")))])
     rig = Rig(tmp_path, engine=engine, recovered=[recovered(11)], open_group=False)
     assert rig.host.removed == [7]
@@ -397,7 +397,7 @@ def test_a_group_may_come_back_under_a_later_id_once_the_old_data_is_gone(rig, t
         rig.node.join_replica(GroupId(7), ReplicaId(1), state)
     rig.node.join_replica(GroupId(7), ReplicaId(1000), state)
     assert replica_ids(rig) == {7: 1000}
-    # The tombstone is of the old one: a restart keeps the new one.
+    # The record of closing is of the old one: a restart keeps the new one.
     found = RecoveredGroup(
         GroupId(7), ReplicaId(1000), Configuration(()), 1, 0, encode_state(state)
     )

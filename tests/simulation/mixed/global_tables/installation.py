@@ -8,7 +8,7 @@ from admin.triggers.context import TriggerOptions
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, table_range
 from datamodel.items.stored_items import open_record
 from runtime.clocks.cluster_clock import POLL_S
-from storagenode.engines.engine import DATA, data_range, deleted_range
+from storagenode.engines.engine import DATA, data_range, tombstone_range
 from tests.simulation.archives.store import SimStore
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -103,7 +103,7 @@ class Region(Cluster):
 
     def stored_deletions(self, table_id):
         """Count the deletions of a table that the engines remember."""
-        bounds = deleted_range(*table_range(table_id))
+        bounds = tombstone_range(*table_range(table_id))
         return sum(len(list(node.machine.engine.raw(*bounds))) for node in self.nodes)
 
 

@@ -15,7 +15,7 @@ from datamodel.catalog.tables.table_descriptions import TimeToLive
 from proto import replication_pb2
 from storagenode.workers.expiry import expirer, other_regions
 from tests.unit.admin.harness import TABLE
-from tests.unit.storagenode.feed.test_deletions import Member as Partition
+from tests.unit.storagenode.feed.test_tombstones import Member as Partition
 from tests.unit.storagenode.feed.test_versions import key, put
 
 ACTIVE, WRITTEN = Member(1, State.ACTIVE, 1), (500, 9)

@@ -14,12 +14,12 @@ from datamodel.items.stored_items import open_record, record_region, record_time
 from proto.wire.feed_messages import CAUSE_REGION, StreamRule, TableRules
 from proto.wire.messages import DELETE, PUT, Action, Refused, Write, Written
 from proto.wire.region_messages import RegionRule
-from storagenode.engines.engine import DATA, data_range, deleted_range, feed_range
+from storagenode.engines.engine import DATA, data_range, feed_range, tombstone_range
 from storagenode.feed.feed_state import first_state
 from storagenode.feed.records import decode_feed_record
 from storagenode.replicas.leading.versions import AHEAD_MAX_US, LeaderVersions, Proposed
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
-from storagenode.replicas.versions import deleted_version
+from storagenode.replicas.versions import tombstone_version
 from tests.support.partition import World
 
 TABLE = 300
@@ -108,7 +108,7 @@ class Region(World):
         }
 
     def deletions(self):
-        return [deleted_version(r) for _, r in self.engine.iterate(*deleted_range(START, END))]
+        return [tombstone_version(r) for _, r in self.engine.iterate(*tombstone_range(START, END))]
 
 
 def value(region, name):

@@ -5,7 +5,7 @@ import pytest
 from proto.wire.messages import Catalog, Hello
 from proto.wire.places import ReplicaAddress
 from storagenode.data_directory import Identity
-from storagenode.engines.engine import TOMBSTONE, group_key
+from storagenode.engines.engine import CLOSED, group_key
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.joining.bootstrap import Belong, InitialNode
 from storagenode.joining.joining import Joining
@@ -100,7 +100,7 @@ def test_a_founder_holds_the_catalog_and_says_so_only_once_that_is_durable(make)
 def test_only_a_replica_that_was_not_moved_away_is_reported_as_lost(make, caplog, was_moved):
     rig = make(cluster_id="c")
     if was_moved:
-        rig.node._engine.write([(group_key(TOMBSTONE, 0), b"\x01")])
+        rig.node._engine.write([(group_key(CLOSED, 0), b"\x01")])
     rig.joining._found_cluster(rig.belong(1))
     assert not rig.node.replicas
     assert ("empty the data directory" in caplog.text) != was_moved

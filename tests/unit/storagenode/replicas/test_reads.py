@@ -7,7 +7,7 @@ from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedPage, ReadFeed, TableRules
 from proto.wire.messages import Page, Query, Refused, Unavailable, Value, Written, WrongPartition
 from raft.group import Role
-from storagenode.engines.engine import DATA, DELETED, feed_key
+from storagenode.engines.engine import DATA, TOMBSTONES, feed_key
 from storagenode.feed.readers import WAIT_MS_MAX, WAITERS_MAX
 from storagenode.replicas.leading.feed import ExpiryPage
 from tests.support.partition import (
@@ -151,7 +151,7 @@ def test_a_damaged_record_met_by_a_write(world):
     assert [type(answer) for answer in world.link.take()] == [Written]
 
 
-@pytest.mark.parametrize("kind", [DATA, DELETED])
+@pytest.mark.parametrize("kind", [DATA, TOMBSTONES])
 def test_a_damaged_record_met_at_the_beginning_of_an_entry(world, kind):
     replica, outcomes = world.replica, []
     world.written(put("b"))

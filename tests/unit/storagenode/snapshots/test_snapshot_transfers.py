@@ -13,9 +13,9 @@ from proto import control_pb2
 from runtime.encryption import key_pairs
 from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
 from storagenode.engines import bulk_reads
-from storagenode.engines.engine import DATA, DELETED, expiry_key, token_key
+from storagenode.engines.engine import DATA, TOMBSTONES, expiry_key, token_key
 from storagenode.replicas.log_entries import AppliedState
-from storagenode.replicas.versions import deletion_record
+from storagenode.replicas.versions import tombstone_record
 from storagenode.snapshots import installing, snapshot_receiving, snapshot_sending
 from storagenode.snapshots.snapshot_sending import HELD_MAX, HELD_S, SILENT_S, Busy
 from tests.support.partition import delete, fresh_state, put
@@ -66,7 +66,7 @@ def test_a_record_is_kept_for_its_content_and_never_for_its_index(tmp_path):
         engine.write(
             [
                 (DATA + b"c", pack_record(body, 10, 5, 12)),
-                (DELETED + b"m", deletion_record((number, 0))),
+                (TOMBSTONES + b"m", tombstone_record((number, 0))),
                 (expiry_key(7, 0, number, b"c"), b""),
             ]
         )

@@ -9,7 +9,7 @@ import pytest
 from proto import control_pb2
 from raft.group import NewerRelease
 from storagenode.encryption.cipher import PLAIN
-from storagenode.engines.engine import COPYING, INSTALLING, TOMBSTONE, group_key
+from storagenode.engines.engine import CLOSED, COPYING, INSTALLING, group_key
 from storagenode.replicas import log_entries
 from storagenode.snapshots import snapshot_sending, snapshots
 from storagenode.snapshots.staging_files import older_notes, staging_files, stored_chunks
@@ -76,7 +76,7 @@ def test_a_partial_file_saves_a_blank_replica_its_bytes_and_spoils_no_other(tmp_
 
 
 def test_the_installation_of_a_closed_replica_is_undone_in_the_background(tmp_path):
-    closed = group_key(TOMBSTONE, 7), msgspec.msgpack.encode(1)
+    closed = group_key(CLOSED, 7), msgspec.msgpack.encode(1)
     rig = left_with(tmp_path, STORED.read_bytes(), filled("x"), NOTE, closed)
     assert records(rig.engine)
     asyncio.run(rig.settle())

@@ -1,4 +1,4 @@
-"""A partition's remembered deletions: their two forms, the horizon, their count, and their bound."""
+"""A partition's tombstones: their two forms, the horizon, their count, and their bound."""
 
 import asyncio
 from types import SimpleNamespace
@@ -11,16 +11,16 @@ from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import Refused, Write, Written
 from proto.wire.region_messages import TOO_OLD, AskVersions, PeerRule, RepairRule, Repairs, Versions
 from storagenode.attention.changes import Changes
-from storagenode.engines.engine import DELETED
+from storagenode.engines.engine import TOMBSTONES
 from storagenode.feed.feed_state import FeedChange
 from storagenode.feed.repair_state import PUSH_AGE_MAX_US
-from storagenode.replicas.deletion_tally import RECORD_BYTES
 from storagenode.replicas.leading.versions import PulledWrite
 from storagenode.replicas.log_entries import decode_entry, decode_state, encode_state
 from storagenode.replicas.stats import stats_reply
-from storagenode.replicas.versions import deleted_version, deletion_record, deletion_stored_us
-from storagenode.workers.regions import deletions
-from storagenode.workers.regions.deletions import DeletionKeeper, fullness_by_table
+from storagenode.replicas.tombstone_tally import RECORD_BYTES
+from storagenode.replicas.versions import tombstone_record, tombstone_stored_us, tombstone_version
+from storagenode.workers.regions import tombstones
+from storagenode.workers.regions.tombstones import TombstoneKeeper, fullness_by_table
 from storagenode.workers.regions.version_pages import VersionPages
 from tests.unit.storagenode.feed.test_versions import NAMES, Region, delete, key, put, value
 
@@ -35,7 +35,7 @@ class Member(Region):
         super().__init__()
         self.is_paused = False
         self.holder = node = SimpleNamespace(replicas={7: self.replica}, changes=Changes())
-        self.keeper = DeletionKeeper(node, self.engine, lambda: not self.is_paused, bytes_max)
+        self.keeper = TombstoneKeeper(node, self.engine, lambda: not self.is_paused, bytes_max)
         self.set_rule()
 
     def set_rule(self, **fields):
@@ -72,8 +72,8 @@ class Member(Region):
 
 @pytest.fixture(autouse=True)
 def _small_pages(monkeypatch):
-    monkeypatch.setattr(deletions, "FORGOTTEN_MAX", 2)
-    monkeypatch.setattr(deletions, "STEP_S", 0.0)
+    monkeypatch.setattr(tombstones, "FORGOTTEN_MAX", 2)
+    monkeypatch.setattr(tombstones, "STEP_S", 0.0)
 
 
 @pytest.mark.parametrize(
@@ -82,12 +82,12 @@ def _small_pages(monkeypatch):
 )
 def test_both_stored_forms_are_read_and_damage_is_noticed(stored, stored_us):
     record = bytes.fromhex(stored)
-    assert record in (deletion_record((500, 9)), deletion_record((500, 9), 900))
-    assert (deleted_version(record), deletion_stored_us(record)) == ((500, 9), stored_us)
+    assert record in (tombstone_record((500, 9)), tombstone_record((500, 9), 900))
+    assert (tombstone_version(record), tombstone_stored_us(record)) == ((500, 9), stored_us)
     for at in range(len(record)):
         for damaged in (record[:at], record[:at] + bytes([record[at] ^ 1]) + record[at + 1 :]):
             with pytest.raises(Corruption):
-                deletion_stored_us(damaged)
+                tombstone_stored_us(damaged)
 
 
 @pytest.mark.parametrize(("leader", "version", "length"), [(Region, 1, 14), (Member, 2, 22)])
@@ -102,7 +102,7 @@ def test_the_entry_decides_the_form_and_the_state_keeps_its_version(leader, vers
     for entry in region.group.log:
         follower.group.give(*entry)
     follower.group.round.flush()
-    (record,) = {each.engine.get(DELETED + key("a")) for each in (region, follower)}
+    (record,) = {each.engine.get(TOMBSTONES + key("a")) for each in (region, follower)}
     assert len(record) == length
     region.lead().written(put("c", 1))
     assert decode_state(encode_state(region.replica.capture().state)).version == version

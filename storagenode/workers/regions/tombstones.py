@@ -1,8 +1,8 @@
-"""Counts the deletions that a node's replicas remember, forgets those behind the horizon, and bounds the others.
+"""Counts the tombstones of a node's replicas, forgets those behind the horizon, and bounds the others.
 
 The horizon comes with a partition's rules (`admin.control.regions.horizon`), so no other region is asked here. A
 replica's records are scanned only when its tally is too rough, or when it leads and the horizon has passed its
-oldest deletion. The bound never makes a node forget anything: it hurries the horizon, and then stops new deletions.
+oldest one. The bound never makes a node forget anything: it hurries the horizon, and then stops new deletions.
 """
 
 import asyncio
@@ -17,49 +17,49 @@ from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId
 from storagenode.attention.agenda import Agenda
-from storagenode.engines.engine import DELETED, Engine, deleted_range
+from storagenode.engines.engine import TOMBSTONES, Engine, tombstone_range
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.repair_state import alone
 from storagenode.node import Node
 from storagenode.replicas.leading.versions import FORGOTTEN_MAX, horizon_of
 from storagenode.replicas.replica import Replica
-from storagenode.replicas.versions import Deletion, deleted_version, deletion_stored_us
+from storagenode.replicas.versions import Tombstone, tombstone_stored_us, tombstone_version
 
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 10.0
 STEP_S: Final = 0.02
-"""Pause between pages of `FORGOTTEN_MAX` deletions."""
+"""Pause between pages of `FORGOTTEN_MAX` tombstones."""
 COMMIT_TIMEOUT_S: Final = 5.0
 DISK_DIVISOR: Final = 20
-"""By default, deletions may take one in this many bytes of the disk."""
+"""By default, tombstones may take one in this many bytes of the disk."""
 UNKNOWN_DISK_BYTES_MAX: Final = 1 << 30
 """The default bound where the size of the disk is not known."""
 _ALL: Final = 1 << 64
 
 
 def default_bytes_max(disk_bytes: int) -> int:
-    """Return the bound on a node's deletions if no flag sets it; `disk_bytes` is 0 if that is not known."""
+    """Return the bound on a node's tombstones if no flag sets it; `disk_bytes` is 0 if that is not known."""
     return disk_bytes // DISK_DIVISOR or UNKNOWN_DISK_BYTES_MAX
 
 
 def forgettable_us(feed: FeedState) -> int:
-    """Return the time up to which a partition's deletions may go. A regional table needs none of them."""
+    """Return the time up to which a partition's tombstones may go. A regional table needs none of them."""
     return horizon_of(feed) if feed.is_global else _ALL
 
 
 def fullness_by_table(sizes: Mapping[int, int], bytes_max: int) -> dict[int, float]:
-    """Return how near each table is to a node's bound, given the bytes of its deletions there; 1 is at the bound.
+    """Return how near each table is to a node's bound, given the bytes of its tombstones there; 1 is at the bound.
 
-    A table is at the bound if all together are, and it has at least an equal share. So a table with few deletions
+    A table is at the bound if all together are, and it has at least an equal share. So a table with few tombstones
     does not suffer for one with many.
     """
     total, tables = sum(sizes.values()), sum(map(bool, sizes.values()))
     return {table: min(total, size * tables) / bytes_max for table, size in sizes.items()}
 
 
-class DeletionKeeper:
-    """Looks after the remembered deletions of one node, in periodic rounds."""
+class TombstoneKeeper:
+    """Looks after the tombstones of one node, in periodic rounds."""
 
     def __init__(
         self, node: Node, engine: Engine, deletion_clock: Callable[[], float], bytes_max: int
@@ -70,7 +70,7 @@ class DeletionKeeper:
             node: The node that has the partitions.
             engine: The store.
             deletion_clock: Returns 0 while deletions are paused.
-            bytes_max: The bound on the deletions of all replicas on this node.
+            bytes_max: The bound on the tombstones of all replicas on this node.
         """
         self._engine = engine
         self._deletion_clock = deletion_clock
@@ -119,7 +119,7 @@ class DeletionKeeper:
             log.warning("a global table's deletions have reached their bound", extra=extra)
 
     async def look(self, replica: Replica) -> None:
-        """Scan a replica's deletions if they must be counted, or if some can be forgotten."""
+        """Scan a replica's tombstones if they must be counted, or if some can be forgotten."""
         if replica.feed.rules is None or not replica.status.is_sound:
             return
         if replica.tally.needs_scan(replica.end) or (
@@ -137,29 +137,29 @@ class DeletionKeeper:
             if due:
                 await self._forget(replica, due)
             for key, _ in due:  # one stays if its item was being written, or the entry was lost
-                if (record := self._engine.get(DELETED + key)) is not None:
-                    tally.scanned.note_time(deletion_stored_us(record))
+                if (record := self._engine.get(TOMBSTONES + key)) is not None:
+                    tally.scanned.note_time(tombstone_stored_us(record))
             if tally.cursor == end:
                 tally.end_scan(end)
                 await asyncio.sleep(0)
                 return
             await asyncio.sleep(STEP_S)
 
-    def _count_page(self, replica: Replica) -> list[Deletion]:
-        """Move the tally's cursor over a page of deletions, and return those that are to be forgotten."""
+    def _count_page(self, replica: Replica) -> list[Tombstone]:
+        """Move the tally's cursor over a page of tombstones, and return those that are to be forgotten."""
         tally = replica.tally
         may_forget = replica.status.is_leading and self._deletion_clock()
         upto_us = forgettable_us(replica.feed) if may_forget else 0
         first = max(replica.start, tally.cursor + b"\0")
-        due: list[Deletion] = []
-        with closing(self._engine.walk(*deleted_range(first, replica.end))) as cursor:
+        due: list[Tombstone] = []
+        with closing(self._engine.walk(*tombstone_range(first, replica.end))) as cursor:
             for count, (found, record) in enumerate(cursor, 1):
-                tally.cursor = key = found[len(DELETED) :]
+                tally.cursor = key = found[len(TOMBSTONES) :]
                 if record is None:
                     return due
                 tally.scanned.add(key)
-                if (stored_us := deletion_stored_us(record)) <= upto_us:
-                    due.append((key, deleted_version(record)))
+                if (stored_us := tombstone_stored_us(record)) <= upto_us:
+                    due.append((key, tombstone_version(record)))
                 else:
                     tally.scanned.note_time(stored_us)
                 if count >= FORGOTTEN_MAX:
@@ -168,11 +168,11 @@ class DeletionKeeper:
         return due
 
     @staticmethod
-    async def _forget(replica: Replica, deletions: list[Deletion]) -> None:
-        """Forget deletions in the leader's next log entry, and wait for its outcome."""
+    async def _forget(replica: Replica, tombstones: list[Tombstone]) -> None:
+        """Forget tombstones in the leader's next log entry, and wait for its outcome."""
         assert replica.leadership is not None, "it has led in this turn"
         settled = asyncio.Event()
-        replica.leadership.versions.forget(deletions)
+        replica.leadership.versions.forget(tombstones)
         replica.change_feed(lambda *_: None, lambda _: settled.set())
         with suppress(TimeoutError):
             async with asyncio.timeout(COMMIT_TIMEOUT_S):
