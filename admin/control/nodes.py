@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from math import inf
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -36,10 +35,6 @@ Members: TypeAlias = Mapping[int, control_pb2.Replica]
 
 class NodeUnreachable(Exception):
     """The node did not answer in time. What it was asked may or may not have been done; ask again."""
-
-
-class _NotImplemented(NodeUnreachable):
-    """The node runs an older release, which does not know the call."""
 
 
 class NodeRefused(Exception):
@@ -143,23 +138,14 @@ class StorageNodes:
     ) -> control_pb2.ReportTransactionsResponse:
         """Return the marks and decisions of a group that the node leads.
 
-        A node of a release before 0.13.0 only counts them, so it can report only that there are none.
-
         Raises:
             NodeUnreachable: Not the leader, or no answer.
         """
         request, stub = control_pb2.ReportTransactionsRequest(group=group), self._stub(node)
-        report: control_pb2.ReportTransactionsResponse
-        with suppress(_NotImplemented):
-            report = await self._call(
-                lambda: stub.ReportTransactions(request, timeout=CALL_TIMEOUT_S)
-            )
-            return report
-        for each in (await self.status(node, [group])).replicas:
-            is_ready = each.role == "leader" and each.applied_index >= each.commit_index
-            if is_ready and not each.open_transactions:
-                return control_pb2.ReportTransactionsResponse(end=each.partition.end)
-        raise NodeUnreachable("it has open transactions, or is not the leader")
+        report: control_pb2.ReportTransactionsResponse = await self._call(
+            lambda: stub.ReportTransactions(request, timeout=CALL_TIMEOUT_S)
+        )
+        return report
 
     async def split_group(
         self, node: NodeRow, request: control_pb2.SplitGroupRequest
@@ -176,7 +162,7 @@ class StorageNodes:
                 request, timeout=SPLIT_TIMEOUT_S
             )
         except grpc.aio.AioRpcError as error:
-            if error.code() in (*_REFUSALS, grpc.StatusCode.UNIMPLEMENTED):  # (an older release)
+            if error.code() in _REFUSALS:
                 raise NodeRefused(error.details() or error.code().name) from error
             raise NodeUnreachable(f"{error.code().name}: {error.details()}") from error
         return answer
@@ -234,7 +220,7 @@ class StorageNodes:
         return known.report()
 
     async def catch_up(self, node: NodeRow) -> KnownReplicas:
-        """Fetch what has changed on a node. A node of an older release reports everything each time.
+        """Fetch what has changed on a node.
 
         Raises:
             NodeUnreachable: No answer, or another disk than the row's answers.
@@ -380,8 +366,6 @@ class StorageNodes:
                 reason = f"{error.code().name}: {error.details()}"
                 if error.code() in _REFUSALS:
                     raise NodeRefused(reason) from error
-                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                    raise _NotImplemented(reason) from error
                 raise NodeUnreachable(reason) from error
 
 

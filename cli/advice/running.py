@@ -118,8 +118,6 @@ def _fetch(
                 whole.next_after, whole.tables_left = page.next_after, page.tables_left
                 pages += 1
     except grpc.RpcError as error:
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            raise Failed(f"the admin process at {admin} is of a release without advice") from error
         if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
             raise Failed(f"the admin process at {admin}: {error.details()}") from error
         raise Failed(error.details()) from error

@@ -173,11 +173,6 @@ class Past:
 
     def _reason(self, error: Any) -> str:
         match error.code():
-            case grpc.StatusCode.UNIMPLEMENTED:
-                return (
-                    f"the admin process at {self._admin} is of a release that cannot read "
-                    "a table's past; upgrade it to 0.11.0 or later"
-                )
             case (
                 grpc.StatusCode.NOT_FOUND
                 | grpc.StatusCode.FAILED_PRECONDITION

@@ -34,7 +34,6 @@ T = TypeVar("T")
 _WHY_NOT: Final = {
     grpc.StatusCode.UNAVAILABLE: "does not answer, or cannot check callers without the catalog",
     grpc.StatusCode.DEADLINE_EXCEEDED: "does not answer in time",
-    grpc.StatusCode.UNIMPLEMENTED: "runs an older release",
 }
 
 

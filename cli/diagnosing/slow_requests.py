@@ -65,10 +65,6 @@ def _fetch(flags: argparse.Namespace) -> admin_pb2.SlowRequestsResponse:
         try:
             return stub.SlowRequests(request, timeout=TIMEOUT_S)
         except grpc.RpcError as error:
-            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                raise Failed(
-                    f"the admin process at {admin} runs an older release. {_NO_ADMIN}"
-                ) from None
             if error.code() is grpc.StatusCode.UNAVAILABLE:
                 raise Failed(
                     f"the admin process at {admin}: {error.details()}. {_NO_ADMIN}"

@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from cli.base.failures import EXIT_WOULD_CHANGE
 from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
-from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived, with_evidence
+from cli.recovery.quarantine import OtherClusters, check_waived, with_evidence
 from cli.recovery.survey import CannotRecover, Disks
 from cli.recovery.wording import describe, describe_quarantines
 from runtime.process.all_settings import parser_of
@@ -88,7 +88,6 @@ async def _recover(
         sep="\n",
         flush=True,
     )
-    check_upgraded(survey, plan, others)
     new = sorted(plan.given_up - survey.given_up)
     unnamed = [each for each in new if not {each, _node_of(each)} & set(names)]
     lost = "".join(f" --lost {name}" for name in dict.fromkeys(map(_node_of, new)))

@@ -16,7 +16,7 @@ from datamodel.catalog.strong_tables.regions import HAS_STRETCH, STRETCH, stretc
 from datamodel.catalog.tables.system_tables import TOKENS_TABLE, users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import index_of_key
-from proto.wire.features import TIMED_SHARD_IDS, USES_STRETCH
+from proto.wire.features import USES_STRETCH
 from runtime.cluster.catalog_view import CatalogView
 
 
@@ -56,21 +56,6 @@ def has_stretch(view: CatalogView, others: OtherClusters) -> bool:
     """Return whether anything says that a region has a stretch cluster."""
     has_strong = any(each.strong is not None for each in view.tables.values())
     return others.has_stretch or HAS_STRETCH in view.settings or has_strong
-
-
-def check_upgraded(survey: Survey, plan: Plan, others: OtherClusters) -> None:
-    """Raise `CannotRecover` if a recovery needs a quarantine that a running process may ignore."""
-    found = quarantines(survey.catalog, plan, others)
-    if not plan.has_work or all(each == Quarantine() for _, each in found):
-        return
-    older = {node_id for node_id, disk in survey.disks.items() if not disk.lists_clients}
-    for disk in survey.disks.values():
-        older |= {each.name for each in disk.clients if not each.features & TIMED_SHARD_IDS}
-    if older:
-        raise CannotRecover(
-            f"an upgrade is not finished, and {', '.join(sorted(older))} may ignore the quarantine. Start them"
-            " with this release; routers and admins may be stopped instead. Nothing was changed"
-        )
 
 
 def quarantines(

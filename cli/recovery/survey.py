@@ -170,8 +170,6 @@ class Disks:
                 await call(channel)
             except grpc.aio.AioRpcError as error:
                 reason = error.details() or error.code().name
-                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                    reason = "it runs a release that cannot recover; upgrade it"
                 raise CannotRecover(f"{node_id}: {reason}") from error
 
 

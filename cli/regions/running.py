@@ -7,7 +7,7 @@ from typing import Any, Final, TextIO
 
 import grpc
 
-from admin.control.regions.verdicts import UNPROVEN, UP_TO_DATE
+from admin.control.regions.verdicts import UP_TO_DATE
 from admin.control.regions.wording import show_age, show_proof, show_state, worst_first
 from cli.base.progress import ProgressLine
 from cli.base.terminal import plain, render_table
@@ -69,7 +69,7 @@ def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
         for region in answer.regions
         for each in region.replicas
     }
-    verdicts = worst_first(each for region in answer.regions for each in _verdicts(region))
+    verdicts = worst_first(each for region in answer.regions for each in region.verdicts)
     if lines := [replica_line(each, sent.get((each.table_name, each.region))) for each in verdicts]:
         print(f"\n{render_replicas(_REPLICA_COLUMNS, lines)}", file=out)
     if answer.notes:
@@ -78,20 +78,6 @@ def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
         print(
             "no other region is known: `quorate regions add NAME HOST:PORT` tells of one", file=out
         )
-
-
-def _verdicts(region: admin_pb2.RegionState) -> Sequence[admin_pb2.ReplicaVerdict]:
-    """Return the verdicts on a region's replicas. An admin of an older release gives none."""
-    return region.verdicts or [
-        admin_pb2.ReplicaVerdict(
-            table_name=each.table_name,
-            region=region.name,
-            state=UNPROVEN,
-            reason="the admin runs an older release",
-            behind_ms=each.behind_ms,
-        )
-        for each in region.replicas
-    ]
 
 
 def region_line(region: admin_pb2.RegionState) -> tuple[str, ...]:
@@ -109,7 +95,7 @@ def region_line(region: admin_pb2.RegionState) -> tuple[str, ...]:
 
 
 def _region_state(region: admin_pb2.RegionState) -> str:
-    verdicts = worst_first(_verdicts(region))
+    verdicts = worst_first(region.verdicts)
     if not verdicts:
         return "has no replicas"
     if region.restore_stage in _STAGES:

@@ -80,8 +80,7 @@ class Faults:
         With `replicated`, refuse puts, updates, deletes and batches of them with `ReplicatedWriteConflictException`
         instead, as a strong table on AWS does while another region writes the item.
         """
-        # A server of an earlier release knows no such member.
-        return self._add("conflict", selection, **{"replicated": True} if replicated else {})
+        return self._add("conflict", selection, replicated=replicated)
 
     def error(self, *, after: bool = False, **selection: Unpack[Selection]) -> Fault:
         """Answer `InternalServerError`. With `after`, the request takes effect first."""

@@ -29,7 +29,6 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from proto.wire.clock_messages import AskTime, Clocks, Time
-from proto.wire.features import CLUSTER_TIME
 from proto.wire.link import Link
 from proto.wire.messages import Hello
 from runtime.clocks.deletion_pause import DeletionPause
@@ -185,6 +184,7 @@ class ClusterClock(Collector):
                 and theirs is not None
                 and all(abs(bound - self._estimate) <= FAR_OFF_S for bound in theirs)
             )
+            assert answer.pause is not None, "every node reports its pause"
             self._pause.hear(answer.pause, answer.sent_at, has_same_time=has_same_time)
 
     def _log_pause(self) -> None:
@@ -249,9 +249,8 @@ class ClusterClock(Collector):
         self._timer = self._loop.call_later(POLL_S if is_settled else QUICK_POLL_S, self._poll)
 
     def _ask(self, link: Link) -> None:
-        if link.peer.features & CLUSTER_TIME:
-            now = self._now()
-            link.send(AskTime(now, self._clocks(), now - self._hold_asked_at < POLL_S))
+        now = self._now()
+        link.send(AskTime(now, self._clocks(), now - self._hold_asked_at < POLL_S))
 
     def _clocks(self) -> Clocks:
         return Clocks(self._machine(), self.read() if self.is_agreed else None)
@@ -295,7 +294,7 @@ class ClusterClock(Collector):
         wall, now = self._machine(), self._now()
         own = wall - now
         self._note_own(own)
-        readings = self._current_readings(own, now)
+        readings = self._current_readings(now)
         agreed = [each.cluster for each in readings if each.cluster]
         self._limit.hear(each.low for each in agreed)
         bounds = found = median(agreed)
@@ -329,21 +328,15 @@ class ClusterClock(Collector):
         if self.is_agreed:
             self._judge(own - self._estimate, now)
 
-    def _current_readings(self, own: float, now: float) -> list[_Reading]:
-        """Drop old readings and closed links, and return a reading for each node that counts."""
+    def _current_readings(self, now: float) -> list[_Reading]:
+        """Drop old readings and closed links, and return the readings that are left."""
         self._links = {node: link for node, link in self._links.items() if link.is_up}
         self._readings = {
             node: reading
             for node, reading in self._readings.items()
             if now - reading.taken_at <= READING_AGE_S_MAX
         }
-        # A node of an older release cannot be asked. It counts as agreeing, or no admin would act in an upgrade.
-        same = Interval(own, own)
-        return [*self._readings.values()] + [
-            _Reading(link.peer.az, same, same, now)
-            for link in self._links.values()
-            if not link.peer.features & CLUSTER_TIME
-        ]
+        return list(self._readings.values())
 
     def _judge(self, ahead_s: float, now: float) -> None:
         if abs(ahead_s) <= FAR_OFF_S:

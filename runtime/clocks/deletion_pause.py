@@ -62,22 +62,17 @@ class DeletionPause:
         if self._length_s is not None:
             self._held_until = max(self._held_until, self._now() + self._length_s)
 
-    def hear(self, report: Pause | None, asked_at: float, *, has_same_time: bool) -> None:
+    def hear(self, report: Pause, asked_at: float, *, has_same_time: bool) -> None:
         """Take a storage node's report, which it has made between `asked_at` and now.
 
         Reports go round in circles. So each end is taken at the bound at which their delays cannot add up: the
         latest for trust, of which the earliest wins, and the earliest for a hold, of which the latest wins.
 
         Args:
-            report: None from a release that has no pause.
+            report: The node's pause.
             asked_at: When the node was asked.
             has_same_time: Whether the node's time is this process's. Trust in another time says nothing.
         """
-        if report is None:
-            # An admin among such nodes would wait for ever. A storage node just waits by itself.
-            if has_same_time and self._length_s is None:
-                self.trust()
-            return
         if has_same_time:
             self._trusted_at = min(self._trusted_at, self._now() + report.untrusted_s)
         self._held_until = max(self._held_until, asked_at + report.held_s)

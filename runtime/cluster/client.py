@@ -46,8 +46,6 @@ from proto.wire.messages import (
     Catalog,
     Discover,
     Forwarded,
-    Gather,
-    Gathered,
     Get,
     GetEach,
     Message,
@@ -524,9 +522,6 @@ class ClusterClient:
                     log.exception("answer handler failed", extra={"peer": node.address})
             elif kind in TRANSIENT:
                 self._on_transient_failure(node, message)  # type: ignore[arg-type]
-            elif type(message) is Gather:  # an older leader holds its queue until the answer
-                if node.link is not None:
-                    node.link.send(Gathered(message.id, message.group, 0))
             elif kind is StepReceived:  # the final answer comes later
                 if (call := self._calls.get(message.id)) is not None:  # type: ignore[union-attr]
                     call.on_answer(message)  # type: ignore[arg-type]

@@ -9,7 +9,6 @@ from typing import Final, Protocol, TypeAlias
 
 from msgspec.structs import replace
 
-from proto.wire import features
 from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
@@ -112,7 +111,6 @@ class NodeLink:
         forwarding: The forwarded link that is in use.
         dialer: Keeps its own link up; None once the client has left the node.
         features: The node's features when its own link was last up (`proto.wire.features`); None before that.
-        knows_routes: Whether the node may be sent `route_messages`.
         asked_at: When it was asked who leads, until it answers.
         references: Groups that have a replica here.
         pinned: The node is a seed, and is kept without references.
@@ -135,7 +133,6 @@ class NodeLink:
         "forwarding",
         "is_forwarded",
         "is_held",
-        "knows_routes",
         "link",
         "part_tick",
         "pinned",
@@ -162,7 +159,6 @@ class NodeLink:
         self.usable = False
         self.is_forwarded = False
         self.forwarding: ForwardedLink | None = None
-        self.knows_routes = False
         self.features: int | None = None
         self.asked_at: float | None = None
         self.received_tick = 0
@@ -246,7 +242,7 @@ class NodeLink:
     def use_forwarding(self, forwarding: ForwardedLink) -> None:
         """Switch to a forwarded link that has just opened."""
         self.forwarding = forwarding
-        self.is_forwarded = self.knows_routes = True
+        self.is_forwarded = True
         self._use(forwarding)
         self._owner.node_up(self)
 
@@ -266,7 +262,6 @@ class NodeLink:
         self._doubt = None
         self.is_forwarded = False
         self.features = link.peer.features
-        self.knows_routes = bool(link.peer.features & features.ROUTES)
         self._use(link)
 
     def _use(self, way: Way) -> None:

@@ -34,7 +34,7 @@ DIAL_POLL_S: Final = 0.05
 TRANSIT_S: Final = 1.0
 """How much longer than its timeout an answer is awaited, so that a process can say that its time ran out."""
 
-OLDER: Final = "it runs a release before 0.11.0, which cannot be asked"
+NOT_INSPECTED: Final = "it takes no questions"
 UNREACHABLE: Final = "it cannot be reached"
 SILENT: Final = "it does not answer"
 
@@ -99,7 +99,7 @@ class NodeLine:
         if link is None:
             raise NoAnswer(UNREACHABLE)
         if not link.peer.features & INSPECTIONS:
-            raise NoAnswer(OLDER)
+            raise NoAnswer(NOT_INSPECTED)
         self._last_id = number = self._last_id + 1
         answered: asyncio.Future[Inspected] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answered
@@ -312,7 +312,7 @@ async def read_clock(ask: Callable[[str], Awaitable[bytes]], platform: Platform)
 
 
 def _process_of(contact: Contact) -> Process:
-    error = "" if contact.role == STORAGE or contact.features & INSPECTIONS else OLDER
+    error = "" if contact.role == STORAGE or contact.features & INSPECTIONS else NOT_INSPECTED
     return Process(
         contact.role,
         contact.name,

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from proto.wire.link import LinkHandler
 from proto.wire.messages import Answer, Discover, Get, Hello, Message, Write
 from proto.wire.places import ReplicaAddress
+from proto.wire.route_messages import AskLeaders, EndForwarding, OpenForwarding
 from runtime.cluster.client import ClusterClient
 
 
@@ -95,11 +96,14 @@ class FakeDialer:
         assert link is not None
         self.handler.on_down(link)
 
-    def take(self) -> list[Message]:
-        """What was sent since the last look, `Discover` left out."""
+    def take(self, *, with_routing: bool = False) -> list[Message]:
+        """What was sent since the last look. `Discover` is left out, and so is routing unless it is asked for."""
         assert self.link is not None
         sent, self.link.sent = self.link.sent, []
-        return [message for message in sent if not isinstance(message, Discover)]
+        left_out = (
+            Discover if with_routing else Discover | AskLeaders | OpenForwarding | EndForwarding
+        )
+        return [message for message in sent if not isinstance(message, left_out)]
 
     def say(self, *messages: Message) -> None:
         assert self.link is not None
@@ -145,11 +149,11 @@ def asked(world: World) -> tuple[FakeDialer, Message]:
     return found[0]
 
 
-def started_client(world: World, features: int = 0, round_trip_s: float = 0.0) -> ClusterClient:
+def started_client(world: World, round_trip_s: float = 0.0) -> ClusterClient:
     """A started client that knows group 7 on three nodes with links up."""
     client = client_of(world, round_trip_s=round_trip_s)
     client.start()
     client.update_groups({GROUP: REPLICAS})
     for replica in REPLICAS:
-        world.dialers[replica.address].up(features)
+        world.dialers[replica.address].up()
     return client

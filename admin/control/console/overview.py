@@ -112,6 +112,6 @@ def _node(node: admin_pb2.Node, report: NodeSummary | str) -> dict[str, Any]:
     if not isinstance(report, str):
         head = report.head
         shown["leaders"], shown["stored_bytes"] = report.leaders, report.stored_bytes
-        shown["busy"] = round(head.busy, 3) if head.HasField("busy") else None
+        shown["busy"] = round(head.busy, 3)
         shown["free_bytes"] = head.free_bytes if head.HasField("free_bytes") else None
     return shown

@@ -16,7 +16,7 @@ from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import order_for
 from admin.control.placing.leaderships import follow_load, prefer_nodes, spread_over_zones
-from admin.control.placing.placement import LedGroup, Transfer, choose_transfers
+from admin.control.placing.placement import LedGroup, Transfer
 from admin.control.placing.split_state import splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
@@ -100,15 +100,9 @@ def wanted_transfers(
         node_id for node_id, zone in zones.items() if preferred_zone and zone == preferred_zone
     }
     returning, groups = prefer_nodes(led_groups(reports, preferred), preferred)
-    if all(report.HasField("busy") for report in reports):
-        moves = follow_load(groups, may_lead, {report.node_id: report.busy for report in reports})
-        moved = {move.group for move in moves}
-        return (
-            returning
-            + moves
-            + [t for t in spread_over_zones(groups, zones) if t.group not in moved]
-        )
-    return returning + choose_transfers(groups, may_lead)
+    moves = follow_load(groups, may_lead, {report.node_id: report.busy for report in reports})
+    moved = {move.group for move in moves}
+    return returning + moves + [t for t in spread_over_zones(groups, zones) if t.group not in moved]
 
 
 class Balance(Reconciler):

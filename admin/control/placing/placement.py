@@ -1,4 +1,4 @@
-"""Where replicas go, which of them stands for election first, and when a leadership moves. Pure.
+"""Where replicas go, which of them stands for election first, and what a move of a leadership is. Pure.
 
 A new partition goes to the copyset (`copysets`) whose nodes have the fewest replicas. Counts include what this very
 call has placed, so one call spreads evenly. Nodes that are silent or short of space (`space`) are passed over
@@ -8,7 +8,6 @@ as far as zones and failure domains allow.
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from math import log2
 from typing import Final, TypeAlias
 
 from admin.control.placing.space import UNKNOWN_SPACE, Fullness, Space
@@ -26,8 +25,6 @@ SLACK: Final = MARGIN / 2
 REST_UNITS_S: Final = 100.0
 """Load, in units per second, at which a group weighs twice as much as an idle one. The catalog's upkeep is less.
 """
-LOAD_MARGIN: Final = 0.05
-"""Share of a node's average client load below which a difference moves no leadership."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,14 +161,6 @@ class LedGroup:
     units_s: float = 0.0
     partitions: int = 1
 
-    @property
-    def weight(self) -> float:
-        """The cost of leading this group; 1 when idle.
-
-        It grows in steps of a factor of about 1.4, so that small changes of load leave it the same.
-        """
-        return float(2 ** (round(2 * log2(1 + self.units_s / REST_UNITS_S)) / 2))
-
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
@@ -190,36 +179,3 @@ class Transfer:
     target: str
     is_relief: bool = False
     is_preferred: bool = False
-
-
-def choose_transfers(groups: Sequence[LedGroup], nodes: Sequence[str]) -> list[Transfer]:
-    """Return the transfers that even out the work of leading; none if it is even.
-
-    This is for clusters with nodes of older releases, which do not say how busy they are (see `leaderships`).
-
-    After each move the new leader's node still has no more to do than that of the old one, so moves never undo each
-    other; or the old one may not lead. Of a load that varies, less than `LOAD_MARGIN` is no reason. The same input
-    gives the same moves.
-
-    Args:
-        groups: All groups that have a leader.
-        nodes: Node ids of those that may lead.
-    """
-    weights = dict.fromkeys([*(group.leader for group in groups), *nodes], 0.0)
-    for group in groups:
-        weights[group.leader] += group.weight
-    load = sum(weights.values()) - len(groups)
-    margin = LOAD_MARGIN * load / max(len(nodes), 1)
-    allowed = frozenset(nodes)
-    moves = []
-    for group in sorted(groups, key=lambda group: (-group.weight, group.group)):
-        targets = [node for node in group.fit if node in allowed and node != group.leader]
-        if not targets:
-            continue
-        target = min(targets, key=lambda node: (weights[node], node))
-        weight, difference = group.weight, weights[group.leader] - weights[target]
-        if group.leader not in allowed or difference >= max(2 * weight, margin):
-            weights[group.leader] -= weight
-            weights[target] += weight
-            moves.append(Transfer(group.group, group.leader, target))
-    return moves

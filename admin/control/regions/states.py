@@ -112,8 +112,7 @@ def _add(
     is_pulling = verdict.state in (FILLING, REPAIRING)
     is_reported = False
     for answer in answers:
-        # A node of an earlier release does not report enough.
-        if not isinstance(answer, StatsReply) or len(answer.sending) < len(answer.sent):
+        if not isinstance(answer, StatsReply):
             found.silent_partitions += 1
             continue
         parts = zip(answer.sent, answer.sending, answer.unsent, strict=True)

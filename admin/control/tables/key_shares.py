@@ -60,9 +60,9 @@ def key_shares(replicas: Iterable[control_pb2.ReplicaStatus]) -> KeyShares:
     for weight, replica in weighed:
         for hot in replica.hot_keys:
             items[hot.key] += hot.share * weight / total
-        # A node of an older release reports only items, which are a part of their partition keys' load.
-        told = replica.hot_partition_keys or replica.hot_keys
-        partition_keys += [(hot.key, hot.share * weight / total) for hot in told]
+        partition_keys += [
+            (hot.key, hot.share * weight / total) for hot in replica.hot_partition_keys
+        ]
     return KeyShares(items, by_partition_key(partition_keys))
 
 

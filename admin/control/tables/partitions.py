@@ -251,14 +251,11 @@ class PartitionLifecycle:
         members = {p.group: [replica.node_id for replica in p.replicas] for p in partitions}
         # Ask for one group only: a large node takes a while to report all.
         statuses = await self._statuses(partitions, [CATALOG_GROUP])
-        if any(not isinstance(s, str) and not s.HasField("leading") for s in statuses.values()):
-            # An older node does not count what it leads.
-            statuses = await self._statuses(partitions)
         candidates = [
             Candidate(
                 node_id,
                 self._node(node_id).az,
-                leaders=_leaders(status),
+                leaders=0 if isinstance(status, str) else status.leading,
                 is_live=not isinstance(status, str),
             )
             for node_id, status in statuses.items()
@@ -543,11 +540,3 @@ def _places(counts: Mapping[int, int]) -> Iterator[tuple[int, int]]:
     for index, count in counts.items():
         for place in range(count):
             yield index, place
-
-
-def _leaders(status: control_pb2.NodeStatusResponse | str) -> int:
-    if isinstance(status, str):
-        return 0
-    if status.HasField("leading"):
-        return status.leading
-    return sum(replica.role == "leader" for replica in status.replicas)

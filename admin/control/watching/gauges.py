@@ -204,8 +204,7 @@ def of_nodes(reports: Sequence[Report]) -> Iterator[Value]:
     for report in reports:
         stored = sum(status.size_bytes for status in report.replicas)
         yield series_of(CLUSTER, "StoredBytes", Node=report.name), stored, BYTES
-        if report.HasField("busy"):
-            yield series_of(CLUSTER, "BusyRatio", Node=report.name), report.busy, NO_UNIT
+        yield series_of(CLUSTER, "BusyRatio", Node=report.name), report.busy, NO_UNIT
         if report.HasField("free_bytes"):
             yield series_of(CLUSTER, "FreeBytes", Node=report.name), report.free_bytes, BYTES
 

@@ -1,7 +1,7 @@
 """Runs `quorate doctor --bundle`: asks for one thing after another, and writes whatever it has got.
 
 Each thing is a call of its own, with its own permission and deadline. One that fails is listed as missing, so a
-cluster without a majority, or with an admin of an older release, still gives a bundle.
+cluster without a majority, or without an admin, still gives a bundle.
 """
 
 import argparse

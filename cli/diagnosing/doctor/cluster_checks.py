@@ -20,7 +20,7 @@ from cli.diagnosing.doctor.verdicts import (
 )
 from datamodel.formatting import duration
 from datamodel.plurals import counted
-from runtime.inspection.asking import OLDER
+from runtime.inspection.asking import NOT_INSPECTED
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
 
@@ -35,7 +35,7 @@ SYNCHRONISE: Final = (
 def check_processes(examination: Examination, _: Thresholds) -> Iterator[Verdict]:
     """Every process that is known answers."""
     for report in examination.reports:
-        if report.error == OLDER:
+        if report.error == NOT_INSPECTED:
             yield Unchecked(report.process.name, report.error)
         elif report.error:
             advice = "See whether it runs, and read the end of its log. Start it, or its machine."

@@ -107,7 +107,7 @@ class ForwardedLinks:
         way = node, via
         if node.is_forwarded or node.is_held or way in self._just_tried:
             return
-        if not (via.usable and via.knows_routes) or via.is_forwarded:
+        if not via.usable or via.is_forwarded:
             return
         if any(
             (each.node, each.via) == way and not each.is_open for each in self._forwardings.values()
@@ -116,7 +116,7 @@ class ForwardedLinks:
         assert via.link is not None
         self._just_tried.add(way)
         self.call_later(AGAIN_S, lambda: self._just_tried.discard(way))
-        if node.link is not None and node.usable and node.knows_routes:
+        if node.link is not None and node.usable:
             node.link.send(AskLeaders(self._next_id(), []))
         forwarding = ForwardedLink(self, self._next_id(), node, via)
         self._forwardings[forwarding.number] = forwarding

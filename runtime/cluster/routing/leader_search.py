@@ -108,7 +108,7 @@ class LeaderSearch:
             self._sought[group_id] = self._sought.pop(group_id)  # the others come first next time
             for node in group.nodes if group is not None else ():
                 is_free = node.asked_at is None or now - node.asked_at > UNANSWERED_S
-                if is_free and node.usable and node.knows_routes and node is not oldest.node:
+                if is_free and node.usable and node is not oldest.node:
                     questions.setdefault(node, []).append(group_id)
         for node, group_ids in questions.items():
             assert node.link is not None

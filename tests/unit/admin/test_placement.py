@@ -10,9 +10,7 @@ from hypothesis import strategies as st
 from admin.control.placing.copysets import choose_copysets
 from admin.control.placing.placement import (
     Candidate,
-    LedGroup,
     choose_first_leaders,
-    choose_transfers,
     place_partitions,
     replica_count,
 )
@@ -125,79 +123,3 @@ def test_first_leaders_are_spread_and_alive():
     assert set(choose_first_leaders(groups, dead).values()) == {"n1", "n2"}
     all_dead = nodes("a", dead=("n0",))
     assert choose_first_leaders({1: ("n0",)}, all_dead) == {1: "n0"}
-
-
-def led(*leaders, fit=("n0", "n1", "n2")):
-    return [
-        LedGroup(group, leader, tuple(n for n in fit if n != leader))
-        for group, leader in enumerate(leaders)
-    ]
-
-
-@pytest.mark.parametrize(
-    ("groups", "moves"),
-    [
-        ([], []),
-        (led("n0", "n1", "n2"), []),
-        (led("n0", "n0", "n1", "n2"), []),  # one too many cannot be bettered
-        (led("n0", "n0", "n1", "n1"), [(0, "n0", "n2")]),
-        (led("n0", "n0", "n0"), [(0, "n0", "n1"), (1, "n0", "n2")]),
-        (led("n0", "n0", "n0", fit=("n0",)), []),  # nobody could take over
-        (led("n0", "n0", fit=("n9",)), []),  # nor somebody who must not
-    ],
-)
-def test_leaderships_are_moved_to_who_leads_less(groups, moves):
-    found = choose_transfers(groups, ["n0", "n1", "n2"])
-    assert [(move.group, move.source, move.target) for move in found] == moves
-
-
-def test_who_leads_a_busy_partition_leads_fewer():
-    groups = led("n0", "n0", "n0", "n1", "n1", "n1", "n2", "n2", "n2")
-    busy = [replace(groups[0], units_s=900.0), *groups[1:]]
-    moves = choose_transfers(busy, ["n0", "n1", "n2"])
-    assert [(move.group, move.source) for move in moves] == [(1, "n0"), (2, "n0")]
-    assert len({move.target for move in moves}) == 2
-
-
-def test_load_that_varies_a_little_moves_nothing():
-    groups = led(*["n0", "n1", "n2"] * 20)
-    for turn in range(20):
-        loads = [100 + 25 * ((group.group * 7 + turn * 13) % 5 - 2) for group in groups]
-        shaken = [replace(g, units_s=load) for g, load in zip(groups, loads, strict=True)]
-        assert choose_transfers(shaken, ["n0", "n1", "n2"]) == []
-
-
-@settings(max_examples=60)
-@given(
-    loads=st.lists(st.floats(0, 5000), max_size=40),
-    leader=st.sampled_from(["n0", "n1"]),
-)
-def test_moves_of_busy_partitions_have_an_end(loads, leader):
-    nodes_ = ["n0", "n1", "n2"]
-    groups = [
-        replace(g, units_s=s) for g, s in zip(led(*[leader] * len(loads)), loads, strict=True)
-    ]
-    for _ in range(8):
-        moves = {move.group: move.target for move in choose_transfers(groups, nodes_)}
-        if not moves:
-            break
-        groups = [replace(group, leader=moves.get(group.group, group.leader)) for group in groups]
-    assert not moves if loads else True
-    sums = [sum(g.weight for g in groups if g.leader == node) for node in nodes_]
-    heaviest = max((group.weight for group in groups), default=0)
-    assert max(sums) - min(sums) <= max(2 * heaviest, 0.05 * sum(sums) / 3)
-
-
-@settings(max_examples=60)
-@given(
-    leaders=st.lists(st.sampled_from(["n0", "n1", "n2", "n3"]), max_size=30),
-)
-def test_moves_end_in_balance(leaders):
-    nodes_ = ["n0", "n1", "n2", "n3"]
-    groups = led(*leaders, fit=tuple(nodes_))
-    for move in choose_transfers(groups, nodes_):
-        assert leaders[move.group] == move.source
-        leaders[move.group] = move.target
-    counts = [leaders.count(node) for node in nodes_]
-    assert max(counts) - min(counts) <= 1
-    assert choose_transfers(led(*leaders, fit=tuple(nodes_)), nodes_) == []

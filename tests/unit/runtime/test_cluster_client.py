@@ -10,8 +10,6 @@ from proto.wire.messages import (
     Answer,
     Catalog,
     Discover,
-    Gather,
-    Gathered,
     Get,
     Message,
     NotLeader,
@@ -64,17 +62,6 @@ def test_an_answer_reaches_its_caller_and_teaches_the_leader(
     for _ in range(5):
         get(client, answers)
         assert asked(world)[0] is node
-
-
-def test_an_older_leaders_gather_is_answered_at_once_and_holds_no_write(
-    world: World, client: ClusterClient
-) -> None:
-    write(client, [])
-    node, message = asked(world)
-    node.say(Written(message.id, []), Gather(5, GROUP), Gather(9, 8))
-    assert node.take() == [Gathered(5, GROUP, 0), Gathered(9, 8, 0)]
-    write(client, [])
-    assert [type(message) for message in node.take()] == [Write]
 
 
 def test_a_hint_is_followed_at_once(world: World, client: ClusterClient) -> None:

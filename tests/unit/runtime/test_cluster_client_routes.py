@@ -2,7 +2,6 @@
 
 import pytest
 
-from proto.wire.features import ROUTES
 from proto.wire.feed_messages import FeedPage, ReadFeed
 from proto.wire.messages import (
     Forward,
@@ -37,9 +36,9 @@ class Rig:
         got: What else each node was sent.
     """
 
-    def __init__(self, features=ROUTES, groups=GROUPS, round_trip_s=0.0):
+    def __init__(self, groups=GROUPS, round_trip_s=0.0):
         self.world = World()
-        self.client = started_client(self.world, features, round_trip_s)
+        self.client = started_client(self.world, round_trip_s=round_trip_s)
         self.client.update_groups(dict.fromkeys(groups, REPLICAS))
         self.nodes = dict(zip(("n1", "n2", "n3"), nodes(self.world), strict=True))
         self.views = dict.fromkeys(("n2", "n3"), ("n1", 1))
@@ -64,7 +63,7 @@ class Rig:
         for _ in range(round(seconds / STEP_S)):
             self.world.run(STEP_S)
             for name, node in self.nodes.items():
-                for message in node.take() if node.link else ():
+                for message in node.take(with_routing=True) if node.link else ():
                     self._answer(name, message)
 
     def _answer(self, name, message):
@@ -178,13 +177,12 @@ def test_a_slow_leader_that_falls_silent_is_left_later_but_only_for_a_second(cal
     assert len(rig.take("n3")) == 1
 
 
-@pytest.mark.parametrize(("features", "questions"), [(ROUTES, 2), (0, 0)])
-def test_busy_nodes_are_asked_once_and_older_ones_never(features, questions):
-    rig = Rig(features)
+def test_busy_nodes_are_asked_once():
+    rig = Rig()
     rig.views = {}
     rig.write()
     rig.run(0.9)
-    assert rig.questions == questions
+    assert rig.questions == 2
 
 
 def test_a_leader_of_an_older_term_is_not_believed():
@@ -250,14 +248,14 @@ def test_forwarding_serves_until_the_nodes_own_link_is_back():
     rig, via, number, write = detoured()
     assert not write.is_repeated
     assert rig.client.links()["h1:1"] is False
-    rig.nodes["n1"].up(ROUTES)
+    rig.nodes["n1"].up()
     rig.write()
     rig.run(0.002)
     assert [type(each) for each in rig.take("n1")] == [Write]
     rig.nodes[via].say(Forwarded(number, Written(write.id, [])))
     assert rig.answers == [Written(write.id, [])]
     rig.world.run(forwarding.LINGER_S)
-    assert EndForwarding(number) in rig.nodes[via].take()
+    assert EndForwarding(number) in rig.nodes[via].take(with_routing=True)
 
 
 @pytest.mark.parametrize("end", ["told", "link", "linger"])
@@ -268,7 +266,7 @@ def test_a_read_that_waits_on_a_route_is_repeated_on_the_nodes_own_link_when_the
     client.call(ReadFeed(client.next_id(), GROUP, 7, 1, 10_000), rig.answers.append, deadline)
     rig.run(STEP_S)
     assert [type(each.request) for each in rig.take(via)] == [ReadFeed]
-    rig.nodes["n1"].up(ROUTES)
+    rig.nodes["n1"].up()
     client.call(ReadFeed(client.next_id(), GROUP, 8, 1, 10_000), rig.answers.append, deadline)
     rig.run(forwarding.LINGER_S - 0.1)
     assert [each.position for each in rig.take("n1")] == [8]
@@ -286,7 +284,7 @@ def test_a_read_that_waits_on_a_route_is_repeated_on_the_nodes_own_link_when_the
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_a_write_on_a_route_that_was_left_is_repeated_at_its_end_unless_it_is_answered(is_answered):
     rig, via, number, write = detoured()
-    rig.nodes["n1"].up(ROUTES)
+    rig.nodes["n1"].up()
     if is_answered:
         rig.nodes[via].say(Forwarded(number, Written(write.id, [])))
     rig.nodes[via].say(EndForwarding(number))

@@ -1,6 +1,7 @@
 """The median of clocks, and a process's estimate of the cluster's time."""
 
 import asyncio
+from math import inf
 from types import SimpleNamespace
 
 import pytest
@@ -8,8 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from datamodel.stored_times import AHEAD_MS_MAX, is_recent
-from proto.wire.clock_messages import AskTime, Clocks, Time
-from proto.wire.features import CLUSTER_TIME
+from proto.wire.clock_messages import AskTime, Clocks, Pause, Time
 from runtime.clocks.cluster_clock import (
     FAR_OFF_S,
     GRACE_S,
@@ -23,9 +23,9 @@ from runtime.clocks.median import UNKNOWN, Interval, median, median_of_zones
 EPOCH_S, YEAR_S = 1_700_000_000, 31_536_000
 
 
-def link_to(zone, features=CLUSTER_TIME):
+def link_to(zone):
     sent = []
-    peer = SimpleNamespace(node_id=zone, az=zone, features=features)
+    peer = SimpleNamespace(node_id=zone, az=zone)
     return SimpleNamespace(peer=peer, is_up=True, send=sent.append, sent=sent)
 
 
@@ -42,7 +42,7 @@ class Machine:
         self.clock = asyncio.run(make())
 
     def hear(self, zones, error_s=0, late_s=0):
-        answer = Time(self.now, Clocks(EPOCH_S + self.now + error_s, None))
+        answer = Time(self.now, Clocks(EPOCH_S + self.now + error_s, None), Pause(inf, 0))
         self.now += late_s
         for zone in zones:
             self.clock.take(link_to(zone), answer)
@@ -123,15 +123,6 @@ def test_the_lone_survivor_of_a_recovery_keeps_the_agreed_time():
     machine.zones, machine.now = "a", 60
     machine.clock.add(link_to("new"))
     assert machine.error() == 0
-
-
-@pytest.mark.parametrize("votes", [True, False])
-def test_a_node_of_an_older_release_is_not_asked_and_counts_as_agreeing(votes):
-    machine, link = Machine(votes=votes), link_to("b", features=0)
-    assert not machine.clock.is_right()
-    machine.clock.add(link)
-    assert machine.clock.is_right()
-    assert not link.sent
 
 
 @pytest.mark.parametrize(

@@ -65,11 +65,6 @@ def test_an_admin_with_a_new_link_believes_only_later_answers():
     assert report(admin, Pause(7, 0)) == 7
 
 
-def test_an_older_node_ends_an_admins_pause_but_not_a_nodes(node):
-    assert report(node, None) == PAUSE_S
-    assert report(Machine(votes=False), None) == 0
-
-
 @pytest.mark.parametrize(
     ("kind", "tag", "more"), [(AskTime, 110, True), (Time, 111, Pause(inf, 1))]
 )

@@ -14,7 +14,14 @@ from proto.wire.inspection_messages import CLOCK, CONTACTS, Inspect, Inspected
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime import system
 from runtime.inspection import inspector as inspectors
-from runtime.inspection.asking import OLDER, SILENT, UNREACHABLE, Inspection, NoAnswer, NodeLine
+from runtime.inspection.asking import (
+    NOT_INSPECTED,
+    SILENT,
+    UNREACHABLE,
+    Inspection,
+    NoAnswer,
+    NodeLine,
+)
 from runtime.inspection.checkup import disks, stores
 from runtime.inspection.checkup.measurements import Question
 from runtime.inspection.inspector import Inspector
@@ -119,8 +126,8 @@ def test_one_node_leads_to_all_processes_and_each_that_cannot_be_asked_says_why(
         async with Inspection(PLATFORM, "t", seeds=[gone, first], timeout_s=PATIENT_S) as found:
             answers = [(each.name, str(said)) for each, said in await found.ask_all("name", b"?")]
         assert answers == [
-            *(("n1", "b'n1?'"), ("n2", "b'n2?'"), ("n3", OLDER), ("n4", UNREACHABLE)),
-            *(("r1", "b'r1?'"), ("r2", OLDER), ("a1", "b'a1?'")),
+            *(("n1", "b'n1?'"), ("n2", "b'n2?'"), ("n3", NOT_INSPECTED), ("n4", UNREACHABLE)),
+            *(("r1", "b'r1?'"), ("r2", NOT_INSPECTED), ("a1", "b'a1?'")),
         ]
 
     run(scenario)

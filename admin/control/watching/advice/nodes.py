@@ -25,6 +25,6 @@ async def read_headroom(metrics: Metrics, name: str, report: Report | str, span:
         return headroom(name, busy, free, int(stored[max(stored)]) if stored else None)
     if report.HasField("free_bytes"):
         free[span.end_s - 1] = report.free_bytes
-    if report.HasField("busy") and not busy:
+    if not busy:
         busy[span.end_s - 1] = report.busy
     return headroom(name, busy, free, sum(replica.size_bytes for replica in report.replicas))

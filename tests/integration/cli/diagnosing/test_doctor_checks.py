@@ -19,7 +19,7 @@ from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from cli.local.cluster_file import ClusterFileError
 from datamodel.catalog.strong_tables.troubles import UNREACHABLE
 from runtime.inspection import asking
-from runtime.inspection.asking import OLDER, SILENT, ClockReading, Process
+from runtime.inspection.asking import NOT_INSPECTED, SILENT, ClockReading, Process
 from runtime.inspection.checkup.measurements import (
     Certificate,
     Disk,
@@ -172,8 +172,8 @@ def test_each_fault_is_one_finding_with_advice():
         assert judged(change, skipped=[check]).exit_code == 0
 
 
-def test_a_process_of_an_older_release_passes_nothing():
-    diagnosis = judged(reports(0, error=OLDER, clock=None, measurements=None, listing=None))
+def test_a_process_that_takes_no_questions_passes_nothing():
+    diagnosis = judged(reports(0, error=NOT_INSPECTED, clock=None, measurements=None, listing=None))
     of_others = {"partitions", "zones", "redundancy", "https", "encryption", "backups", "recovery"}
     of_nodes = set(CHECKS) - of_others - {"deletion-protection", "strong-tables", "limits"}
     assert states(diagnosis) == dict.fromkeys(of_nodes, "unchecked")

@@ -1,14 +1,11 @@
 """What the calls answer, what they read for it, and how they refuse. The simulation of archives has the model."""
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
 
-import grpc
 import pytest
 
 from admin.control.backups.past import service
-from cli.backups.past import Past, PastUnreadable
-from cli.connecting.connection import AdminTarget
+from cli.backups.past import PastUnreadable
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from runtime.archive import overlay, versions
 from runtime.objects.store import StoreUnavailable
@@ -312,15 +309,3 @@ async def test_a_locked_table_has_no_past_until_its_key_is_back():
                 await read()
         await switch(it.database, keys[0], is_on=True)
         assert await it.changes(since, until) == {"a": (None, "1")}
-
-
-def test_an_older_admin_is_named():
-    with ThreadPoolExecutor(1) as threads:
-        server = grpc.server(threads)
-        address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-        server.start()
-        try:
-            with pytest.raises(PastUnreadable, match="cannot read a table's past; upgrade it"):
-                Past(AdminTarget(address)).moment(["items"])
-        finally:
-            server.stop(0).wait()

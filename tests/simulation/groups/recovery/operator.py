@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
-from cli.recovery.quarantine import OtherClusters, check_upgraded, with_evidence
+from cli.recovery.quarantine import OtherClusters, with_evidence
 from cli.recovery.survey import CannotRecover, Disks
 from cli.recovery.wording import describe, describe_quarantines
 from tests.simulation.clusters.cluster import Cluster
@@ -54,7 +54,6 @@ class Operator(Process):
                 *describe_quarantines(survey.catalog, plan, others),
             ):
                 self.world.log("RECOVER", line)
-            check_upgraded(survey, plan, others)
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
             self.shown.append(plan)

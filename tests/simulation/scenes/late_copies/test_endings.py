@@ -6,7 +6,6 @@ from dataclasses import replace
 from functools import partial
 from unittest import mock
 
-import grpc
 import pytest
 
 from admin.control.nodes import NodeUnreachable, StorageNodes
@@ -25,7 +24,6 @@ from router.routing.joint_routes import JointRoutes
 from runtime.cluster.catalog import remove
 from runtime.cluster.table_rules import table_rules
 from storagenode.repair.healing import Healer
-from storagenode.serving.control_service import ControlService
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
@@ -179,17 +177,6 @@ def test_the_other_tables_have_all_of_a_transaction_or_nothing(tmp_path, play, v
     assert play(tmp_path) == [value, value]
     with mutated((TRANSACTION_MUTATIONS["closed without a report"],)):
         assert play(tmp_path) == [0, 1]
-
-
-def test_nodes_of_an_older_release_report_by_their_count(tmp_path):
-    async def unknown(_service, _request, context):
-        await context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
-
-    with mutated(((ControlService, "ReportTransactions", unknown),)), staged(tmp_path) as scene:
-        scene.transact((COMMIT, OTHER))
-        scene.delete(ANCHOR)
-        assert "reports its transactions" in scene.deletions()[0]
-        assert scene.outcome(OTHER, THIRD) == [1, 1]
 
 
 @pytest.mark.parametrize(("disks", "has_mark"), [(2, False), (2, True), (3, True)])

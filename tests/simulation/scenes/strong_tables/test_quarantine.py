@@ -7,7 +7,6 @@ import pytest
 from admin.control.strong_tables.founding import StretchFounding
 from datamodel.catalog.strong_tables.regions import HAS_STRETCH
 from datamodel.catalog.tables.system_tables import TOKENS_TABLE
-from runtime.process import platform
 from tests.simulation.clusters.clients import definition
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.operator.strong.play import PATCHES
@@ -164,22 +163,3 @@ def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
         assert names_in(regions, B) == {"old", "new"}
         regions.run(3.0)
         assert names_in(regions, A) == {"old", "new"}
-
-
-def test_a_recovery_is_refused_while_an_older_router_of_a_region_would_ignore_the_quarantine():
-    with with_table() as regions:
-        regions.make_strong(TABLE, A)
-        router, lost = regions.clusters[B].routers[0], regions.stretch.nodes[1:]
-        stop(router, *lost)
-        with mutated(((platform, "TIMED_SHARD_IDS", 0),)):
-            start(router)
-            regions.run(1.0)
-        command = Operator(regions.stretch)
-        regions.network.place([command], A)
-        command.lost = {node.node_id for node in lost}
-        command.start()
-        regions.until(lambda: command.outcome is not None)
-        assert f"{router.name} may ignore the quarantine" in command.outcome
-        command.end(machine=False)
-        stop(router)
-        command.recover()

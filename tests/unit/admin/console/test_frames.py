@@ -15,10 +15,9 @@ from admin.control.tables.heat_frames import (
     frame_of,
     position_of,
 )
-from admin.control.tables.key_shares import KeyShares, key_shares
+from admin.control.tables.key_shares import KeyShares
 from datamodel.catalog.rows import PartitionRow
 from datamodel.items.key_encoding import encode_key, partition_bounds
-from proto.control_pb2 import ReplicaStatus
 from tests.unit.admin.test_cluster_status import TABLE
 
 
@@ -62,15 +61,6 @@ def test_a_partition_key_whose_items_span_partitions_gets_the_load_of_all():
     frame, band = frame_of(TABLE, found, shares, 0, 10), int(position_of(key) * BANDS)
     assert frame.partition_keys == [HotKey((("pk", "a"),), band, 150)]
     assert frame.bands[band] == pytest.approx(150, rel=0.05)
-
-
-def test_a_node_that_tells_only_items_gives_their_partition_key_their_sum():
-    items = [{"key": key_of("a") + sort, "share": 0.1} for sort in (b"1", b"2")]
-    older = ReplicaStatus(read_units_s=10, hot_keys=items)
-    newer = ReplicaStatus(
-        read_units_s=30, hot_partition_keys=[{"key": key_of("a") + b"3", "share": 0.4}]
-    )
-    assert list(key_shares([older, newer]).partition_keys.values()) == [pytest.approx(0.35)]
 
 
 def test_frames_of_version_1_open_and_its_readers_open_version_2():

@@ -64,7 +64,8 @@ def test_what_two_passes_find_is_moved():
         catalog = CatalogClient(cluster)
         catalog.start()
         await catalog.ready()
-        nodes = FakeNodes(cluster)
+        nodes = BusyNodes(cluster)
+        nodes.busy[NODES[0].node_id] = 0.9
         for number, node in enumerate(NODES, 1):
             nodes.replicas[node.node_id] = {
                 group: status(
@@ -86,11 +87,11 @@ def test_what_two_passes_find_is_moved():
         balance = Balance(catalog, nodes, CollectorRegistry())
         await balance.reconcile()
         assert leaders() == [first] * 3  # seen once is not enough
-        nodes.down.add(second)
+        nodes.busy[first] = 0.3
         await balance.reconcile()
-        assert leaders() == [first] * 3  # now something else would be right
-        nodes.down.clear()
+        nodes.busy[first] = 0.9
         await balance.reconcile()
+        assert leaders() == [first] * 3  # nor is twice with a calm pass between
         await balance.reconcile()
         assert sorted(leaders()) == sorted([first, second, third])
         before = leaders()

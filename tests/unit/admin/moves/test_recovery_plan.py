@@ -11,7 +11,7 @@ from admin.control.placing.lost_disks import LostReplica
 from cli.main import main
 from cli.recovery.catalog_repair import catalog_writes
 from cli.recovery.plan import plan_recovery
-from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived
+from cli.recovery.quarantine import OtherClusters, check_waived
 from cli.recovery.survey import CannotRecover, Survey
 from cli.recovery.wording import describe, describe_quarantines
 from datamodel.catalog.access_rows import KeyringRow
@@ -294,11 +294,6 @@ def test_a_quarantine_is_stored_shown_and_fences_new_partitions(
     check_waived(view, others)
     with pytest.raises(CannotRecover, match="not mistyped"):
         check_waived(view, OtherClusters(waived=["mistyped"]))
-    if expected not in (None, Quarantine()):
-        with pytest.raises(CannotRecover, match="A may ignore the quarantine"):
-            check_upgraded(found, plan, others)
-        found.disks["A"].lists_clients = True
-    check_upgraded(found, plan, others)
     shown = "".join(describe_quarantines(view, plan, others))
     assert said in shown if said else not shown
     for write in catalog_writes(found, plan, 1, others):

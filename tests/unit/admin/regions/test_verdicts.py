@@ -153,8 +153,6 @@ def test_nothing_is_proven_until_all_regions_have_migrated_the_table():
     replicas = TableReplica("b", "ACTIVE"), TableReplica("c", "CREATION_FAILED")
     regions.replication = Replication("id", "a", replicas)
     assert regions.states() == ["unproven", "unproven", "failed"]
-    of_older_admin = admin_pb2.RegionState(tables=1, replicas=[admin_pb2.RegionReplica(copied=1)])
-    assert region_line(of_older_admin)[-1] == "unproven"
 
 
 def test_a_long_list_keeps_the_worst_replicas():
