@@ -98,11 +98,6 @@ def describe_omission(omission: admin_pb2.Omission) -> str:
     return f"{'left out' if omission.is_accepted else 'LEFT OUT'}: {what}: {omission.reason}"
 
 
-def remarks_on(backup: admin_pb2.ClusterBackup) -> list[str]:
-    """Return a line for each thing that a cluster backup lacks. An admin of release 0.8.0 says that in notes."""
-    return [*map(describe_omission, backup.omissions)] or [f"note: {each}" for each in backup.notes]
-
-
 def describe_trouble(archive: admin_pb2.ArchiveState) -> str:
     """Return one line about an archive that makes no progress."""
     since = f" at {time_text(archive.latest_ms)}" if archive.latest_ms else ""
@@ -144,7 +139,7 @@ def _remarks(listing: admin_pb2.BackupListing) -> Iterator[str]:
         yield f"the stretch cluster's admins show the times and backups of strong tables: {strong}"
     yield from map(describe_failure, listing.failed_verifications)
     for backup in listing.cluster_backups:
-        for text in filter(None, (backup.trouble, *remarks_on(backup))):
+        for text in filter(None, (backup.trouble, *map(describe_omission, backup.omissions))):
             yield f"cluster backup {backup.name}: {text}"
     yield from (f"restore {r.restore_id}: {r.trouble}" for r in listing.restores if r.trouble)
     for restore in listing.restores:

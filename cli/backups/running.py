@@ -22,7 +22,6 @@ from cli.backups.listing import (
     describe_omission,
     describe_verified,
     mishaps,
-    remarks_on,
     render_listing,
     render_tables,
 )
@@ -58,8 +57,6 @@ def run(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO)
     except grpc.RpcError as error:
         if error.code() in _REFUSALS:
             command.tell(error.details())
-        elif error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            command.tell(f"the admin process at {admin} is of a release without backups")
         else:
             command.tell(f"the admin process at {admin}: {error.details()}{goes_on}")
     except KeyboardInterrupt:
@@ -159,7 +156,7 @@ class _Command:
                     f"note: Keep the master key {backup.master_key_id}. It is not in the backup, and what "
                     "it has encrypted cannot be restored without it."
                 )
-        self._show(plain(backup), *lines, *remarks_on(backup))
+        self._show(plain(backup), *lines, *map(describe_omission, backup.omissions))
         return backup_exit_code(backup)
 
     def _delete(self) -> int:

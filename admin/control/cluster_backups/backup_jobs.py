@@ -26,7 +26,7 @@ from datamodel.catalog.backups.rows import (
     RestoreRow,
     row_name,
 )
-from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, deleted_note, kept
+from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, kept
 from datamodel.catalog.cluster_backups.rows import (
     CLUSTER_BACKUPS_MAX,
     ClusterBackupRow,
@@ -305,7 +305,6 @@ class BackupJobs:
             row,
             status="AVAILABLE",
             trouble="",
-            notes=row.notes + deleted_note([each.name for each in gone]),
             omissions=kept([*row.left_out, *gone]) if gone else row.omissions,
         )
         manifest = stored.ClusterManifest(

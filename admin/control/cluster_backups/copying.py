@@ -24,7 +24,6 @@ from datamodel.catalog.cluster_backups.omissions import (
     TABLE,
     Omission,
     kept,
-    unready_note,
 )
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.settings import attachments_of
@@ -151,10 +150,6 @@ class Copier:
         return replace(
             row,
             master_key_id=" and ".join(sorted(masters)),
-            notes=unready_note(
-                (table.name for table in left_out if not table.key_refusal),
-                (table.name for table in left_out if table.key_refusal),
-            ),
             omissions=(
                 *(
                     Omission(TABLE, table.name, _why_left_out(table), table_id=table.table_id)

@@ -16,7 +16,6 @@ from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, ro
 from datamodel.catalog.backups.times import restorable
 from datamodel.catalog.cluster_backups.omissions import Omission
 from datamodel.catalog.cluster_backups.rows import (
-    NEEDS_THIS_RELEASE,
     ClusterBackupRow,
     RestoreOrderRow,
     Stage,
@@ -110,8 +109,8 @@ def restore(order: RestoreOrderRow) -> admin_pb2.Restore:
         tables_done=order.stages.count(Stage.DONE),
         tables_failed=order.stages.count(Stage.FAILED),
         trouble=order.trouble or "; ".join(order.failures),
-        notes=[note for note in order.notes if note != NEEDS_THIS_RELEASE],
-        omissions=shown_omissions(order.left_out),
+        notes=order.notes,
+        omissions=shown_omissions(order.omissions),
     )
 
 

@@ -32,7 +32,6 @@ from admin.control.cluster_backups.newest_access import (
 from admin.control.cluster_backups.protection import check_protection, is_in_use
 from admin.control.cluster_backups.stored import (
     AccessCopy,
-    PlannedServices,
     PlannedTable,
     RestorePlan,
 )
@@ -42,7 +41,6 @@ from datamodel.catalog.backups.jobs import why_no_archives
 from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, TABLE, Omission, kept
 from datamodel.catalog.cluster_backups.rows import (
-    NEEDS_THIS_RELEASE,
     ClusterBackupRow,
     RestoreOrderRow,
     Stage,
@@ -404,9 +402,6 @@ class Planner:
         if reason := why_no_archives(self._catalog.view.current_nodes()):
             raise Refused(reason)
         plan = replace(plan, omissions=kept(remarks.judged()))
-        needs_this_release = plan.services != PlannedServices() or not all(
-            each.is_accepted for each in plan.omissions
-        )
         count = len(plan.tables)
         order = RestoreOrderRow(
             "" if request.is_dry_run else context.new_id(),
@@ -415,7 +410,7 @@ class Planner:
             Stage.WAITING * count,
             (0,) * count,
             options=_options(request),
-            notes=(*remarks.notes, *[NEEDS_THIS_RELEASE] * needs_this_release),
+            notes=tuple(remarks.notes),
             omissions=plan.omissions,
         )
         if not request.is_dry_run:

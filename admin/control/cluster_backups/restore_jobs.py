@@ -29,7 +29,7 @@ from datamodel.catalog.backups.jobs import restore_job
 from datamodel.catalog.backups.overrides import table_request
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from datamodel.catalog.cluster_backups.identities import SavedIdentities, missing_rows
-from datamodel.catalog.cluster_backups.rows import NEEDS_THIS_RELEASE, RestoreOrderRow, Stage
+from datamodel.catalog.cluster_backups.rows import RestoreOrderRow, Stage
 from datamodel.catalog.cluster_backups.settings import (
     Attachments,
     moved_insights,
@@ -159,8 +159,7 @@ class RestoreJobs:
             order,
             status="FAILED" if failures or Stage.FAILED in order.stages else "COMPLETED",
             failures=(*order.failures, *failures)[:FAILURES_KEPT],
-            notes=tuple(note for note in order.notes if note != NEEDS_THIS_RELEASE),
-            omissions=plan.omissions,  # an older admin that took a step has dropped them from the row
+            omissions=plan.omissions,  # a stored order may lack them
         )
 
     async def _plan(self, order: RestoreOrderRow) -> RestorePlan:

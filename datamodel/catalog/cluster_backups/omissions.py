@@ -1,11 +1,9 @@
 """What a cluster backup lacks, and what a restore does not bring back."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
-
-from datamodel.catalog.cluster_backups.wording import some
 
 TABLE: Final = "table"
 OMISSIONS_KEPT: Final = 100
@@ -17,7 +15,7 @@ NAMESAKE: Final = "this cluster has another of that name, which stays"
 MORE: Final = "more"
 """The kind of the omission that counts those beyond `OMISSIONS_KEPT`."""
 
-# Release 0.8.0 keeps only these sentences of a backup's row, so they are still written, and read.
+# A backup's row without `omissions` names its tables in these sentences. Manifests in the store keep such rows.
 _NOTES: Final = {
     NOT_READY: "These tables were not ready when the backup began, and are not in it: ",
     DELETED: "These tables were deleted while the backup was made, and are not in it: ",
@@ -57,17 +55,6 @@ def kept(omissions: Iterable[Omission]) -> tuple[Omission, ...]:
         reason = f"{len(rest)} further omissions are not listed"
         return *ordered[:OMISSIONS_KEPT], Omission(MORE, "", reason, rest[0].is_accepted)
     return tuple(ordered)
-
-
-def unready_note(names: Iterable[str], locked_names: Iterable[str]) -> tuple[str, ...]:
-    """Return the note, if any, about the tables that a backup has left out at its moment."""
-    listed = some([*names, *(name + _LOCKED for name in locked_names)])
-    return (f"{_NOTES[NOT_READY]}{listed}.",) * bool(listed)
-
-
-def deleted_note(names: Sequence[str]) -> tuple[str, ...]:
-    """Return the note, if any, about the tables that were deleted before a backup had them."""
-    return (f"{_NOTES[DELETED]}{some(names)}.",) * bool(names)
 
 
 def omissions_in_notes(notes: Iterable[str]) -> Iterator[Omission]:

@@ -1,7 +1,7 @@
 """Rows of the catalog for `quorate backup` and `quorate restore`. What is too large for a row lies in the store."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
@@ -13,8 +13,8 @@ ClusterBackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "FAILED", "DEL
 
 CLUSTER_BACKUPS_MAX: Final = 1000
 """Maximum number of cluster backups. A further one is refused."""
-NEEDS_THIS_RELEASE: Final = "An admin of release 0.8.0 would not finish this restore."
-"""A note of a running restore. The admin that ends it removes it. Release 0.8.0 keeps notes, but no omissions."""
+_NEEDS_OMISSIONS: Final = "An admin of release 0.8.0 would not finish this restore."
+"""A note in stored restores. It is left in a completed one only if its admin has skipped the services."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,11 +31,11 @@ class ClusterBackupRow:
         master_key_id: Fingerprint of the master key that decrypts its secrets; empty if it has none. During a
             rotation, KMS keys can need a second one: "A and B".
         trouble: Why it waits, or why it failed.
-        notes: The tables that it leaves out, in the sentences that release 0.8.0 shows.
-        omissions: All that it leaves out. Release 0.8.0 drops this field, so read `left_out`.
+        notes: Sentences about the tables that it leaves out. They count only without `omissions`.
+        omissions: All that it leaves out. Read `left_out`.
         sequence: Its place among the backups of the schedule, from 1. It is 0 if an operator has asked for the
             backup, or an admin without schedules has rewritten the row. Such a backup never expires.
-        retention_ms: The schedule's retention period when it was begun; 0 for none, and before release 1.0.0.
+        retention_ms: The schedule's retention period when it was begun; 0 for none, or if it is not known.
     """
 
     backup_id: str
@@ -54,7 +54,7 @@ class ClusterBackupRow:
 
     @property
     def left_out(self) -> tuple[Omission, ...]:
-        """What it leaves out, whichever release has written the row."""
+        """What it leaves out, from either field."""
         return self.omissions or tuple(omissions_in_notes(self.notes))
 
 
@@ -105,14 +105,6 @@ class RestoreOrderRow:
         """Whether each of its tables is restored or has failed."""
         return set(self.stages) <= {Stage.DONE, Stage.FAILED}
 
-    @property
-    def left_out(self) -> tuple[Omission, ...]:
-        """What it does not bring back, also if an admin of release 0.8.0 has ended it."""
-        if self.status == "COMPLETED" and NEEDS_THIS_RELEASE in self.notes:
-            reason = "an admin of an older release has ended the restore, and has dropped this list"
-            return (Omission("functions, triggers, DAX clusters, dashboards and more", "", reason),)
-        return self.omissions
-
 
 def restored_table_ids(orders: Iterable[RestoreOrderRow], source: str) -> set[int]:
     """Return the ids of the tables that these runs have restored from one source."""
@@ -125,9 +117,20 @@ def restored_table_ids(orders: Iterable[RestoreOrderRow], source: str) -> set[in
     }
 
 
+def _from_stored(order: RestoreOrderRow) -> RestoreOrderRow:
+    """Return an order without the note `_NEEDS_OMISSIONS`, and with the omission that it stands for."""
+    if _NEEDS_OMISSIONS not in order.notes:
+        return order
+    order = replace(order, notes=tuple(each for each in order.notes if each != _NEEDS_OMISSIONS))
+    if order.status != "COMPLETED":
+        return order
+    reason = "the admin that ended the restore did not know them"
+    skipped = Omission("functions, triggers, DAX clusters, dashboards and more", "", reason)
+    return replace(order, omissions=(skipped,))
+
+
 CLUSTER_BACKUP_ROWS: Final = json_row_kind(
     "cluster_backup", ClusterBackupRow, lambda row: row.backup_id
 )
-RESTORE_ORDER_ROWS: Final = json_row_kind(
-    "restore_order", RestoreOrderRow, lambda row: row.restore_id
-)
+_ORDERS: Final = json_row_kind("restore_order", RestoreOrderRow, lambda row: row.restore_id)
+RESTORE_ORDER_ROWS: Final = replace(_ORDERS, parse=lambda item: _from_stored(_ORDERS.parse(item)))

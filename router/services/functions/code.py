@@ -4,16 +4,13 @@ from base64 import b64decode
 from typing import Final
 
 from datamodel.catalog.triggers.rows import Code, Members
-from datamodel.errors import ServiceUnavailableError
 from datamodel.policies.prefixes import S3_ARN
 from datamodel.services.triggers.errors import InvalidValue
 from datamodel.services.triggers.functions import REMOTE_ARN, refuse_unsupported
 from router.access.authorisation import require
 from router.services.functions.admin_calls import ask_admin
 from router.services.functions.calls import LambdaCall
-from runtime.history.table import HistoryUnavailable
 from runtime.triggers.calls import PrepareCode
-from runtime.triggers.store import TriggerStore
 
 UPLOAD_S: Final = 60.0
 """The extra time that the admin gets to download, check and store a zip file of up to 50 MB."""
@@ -34,17 +31,3 @@ async def prepare(call: LambdaCall, source: Members, runtime: str = "") -> Code:
     code = (await ask_admin(call.services, request, UPLOAD_S)).code
     assert code is not None
     return code
-
-
-async def keep(call: LambdaCall, code: Code) -> None:
-    """Protect a zip file from admins up to 0.8.0, before a version or a layer comes to need it.
-
-    Those admins know neither, so they would delete the file as unused.
-    """
-    if code.zip_id:
-        services = call.services
-        store = TriggerStore(services.catalog, services.client, services.wall_clock)
-        try:
-            await store.relist_zip(code.zip_id)
-        except HistoryUnavailable as error:
-            raise ServiceUnavailableError(str(error)) from None

@@ -18,7 +18,7 @@ from datamodel.services.triggers.versions import chosen
 from router.access.authorisation import require
 from router.services.functions.admin_calls import ask_admin
 from router.services.functions.calls import PAGE_ROWS, LambdaCall
-from router.services.functions.code import keep, prepare
+from router.services.functions.code import prepare
 from router.services.functions.layers import with_layers
 from router.services.functions.versions import delete_version, page_of_versions, publish
 from runtime.cluster.catalog import remove
@@ -47,8 +47,6 @@ async def _accept(call: LambdaCall, row: FunctionRow) -> tuple[FunctionRow, Func
         The function to store, and the function or version that the answer describes.
     """
     check_layers(row)
-    if row.needs_new_admin:
-        await keep(call, row.code)
     return await publish(call, row) if call.request.get("Publish") else (row, row)
 
 

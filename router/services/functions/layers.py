@@ -16,7 +16,7 @@ from datamodel.services.triggers.layers import (
 )
 from router.access.authorisation import require
 from router.services.functions.calls import PAGE_ROWS, LambdaCall
-from router.services.functions.code import keep, prepare
+from router.services.functions.code import prepare
 from runtime.cluster.catalog import remove, unchanged
 
 
@@ -54,7 +54,6 @@ async def _publish_layer(call: LambdaCall) -> Members:
     request, name = call.request, _layer_name(call)
     call.check_room(LayerRow, "versions of layers")
     code = await prepare(call, request["Content"])
-    await keep(call, code)
     settings = {member: request[member] for member in LAYER_SETTINGS if request.get(member)}
     row = LayerRow(name, call.next_number(f"layer:{name}"), code, settings, call.now_ms)
     call.add(row)

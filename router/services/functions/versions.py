@@ -20,7 +20,6 @@ from datamodel.services.triggers.versions import (
     versions_of,
 )
 from router.services.functions.calls import PAGE_ROWS, LambdaCall
-from router.services.functions.code import keep
 from runtime.cluster.catalog import remove
 
 
@@ -40,7 +39,6 @@ async def publish(
     if versions and is_unchanged(function, versions[-1]):
         return function, versions[-1].function
     call.check_room(VersionRow, "versions of functions")
-    await keep(call, function.code)
     function = _with_id(call, function)
     number = call.next_number(f"function:{function.name}")
     row = new_version(function, number, call.new_id(), description)

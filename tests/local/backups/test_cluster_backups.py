@@ -18,7 +18,6 @@ from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from datamodel.catalog.backups.times import restorable
 from datamodel.catalog.cluster_backups.rows import (
-    NEEDS_THIS_RELEASE,
     ClusterBackupRow,
     RestoreOrderRow,
 )
@@ -27,7 +26,7 @@ from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.scaling.rows import read_target, target_row
 from datamodel.catalog.scaling.targets import ScalableTarget
-from datamodel.catalog.stored_rows import row_item, row_key
+from datamodel.catalog.stored_rows import parse_row, row_item, row_key
 from datamodel.catalog.tables.system_tables import HISTORY_TABLE
 from datamodel.items.items import encode_item
 from proto import admin_pb2
@@ -324,9 +323,16 @@ async def test_a_row_that_cannot_be_read_is_named_by_the_backup(tmp_path):
 
 
 def test_a_restore_that_an_older_admin_has_ended_does_not_count_as_whole():
-    order = RestoreOrderRow("id", "nightly", 0, "", (), notes=(NEEDS_THIS_RELEASE,))
-    assert restore_exit_code(listings.restore(order)) == 0
-    assert restore_exit_code(listings.restore(replace(order, status="COMPLETED"))) == 1
+    def shown(status):
+        note = "An admin of release 0.8.0 would not finish this restore."
+        stored = RestoreOrderRow("id", "nightly", 0, "", (), status, notes=("kept", note))
+        return listings.restore(parse_row(row_item(stored)))
+
+    assert (restore_exit_code(shown("IN_PROGRESS")), restore_exit_code(shown("COMPLETED"))) == (
+        0,
+        1,
+    )
+    assert shown("IN_PROGRESS").notes == shown("COMPLETED").notes == ["kept"]
 
 
 @contextmanager

@@ -23,7 +23,6 @@ from datamodel.catalog.cluster_backups.omissions import (
     TABLE,
     Omission,
     kept,
-    unready_note,
 )
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.settings import SavedPolicy, moved_policy
@@ -134,6 +133,7 @@ def tuesday(**members):
 
 
 MANY = [f"other{number:03}" for number in range(OMISSIONS_KEPT)]
+UNREADY = "These tables were not ready when the backup began, and are not in it: "
 
 
 @pytest.mark.parametrize(
@@ -141,8 +141,8 @@ MANY = [f"other{number:03}" for number in range(OMISSIONS_KEPT)]
     [
         tuesday(omissions=(Omission(TABLE, "zzz", "locked", table_id=2),)),
         tuesday(omissions=kept(Omission(TABLE, name, "locked") for name in [*MANY, "zzz"])),
-        tuesday(notes=unready_note(["aaa"], ["zzz"])),
-        tuesday(notes=unready_note(MANY, ["zzz"])),
+        tuesday(notes=(f"{UNREADY}aaa, zzz (its KMS key cannot be used).",)),
+        tuesday(notes=(f"{UNREADY}aaa, bbb and 99 more.",)),
     ],
     ids=["named", "counted", "named by 0.8.0", "counted by 0.8.0"],
 )
