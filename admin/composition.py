@@ -268,7 +268,6 @@ class Admin:
         )
         tables = TablesFeature(
             context,
-            partial(open_inspection, context, options.catalog),
             on_demand_partitions=options.on_demand_partitions,
             stream_retention_s=options.stream_retention_s,
         )

@@ -8,7 +8,7 @@ import msgspec
 
 from admin.control.jobs import NotYet
 from datamodel.catalog.global_tables.watching import held_beat
-from datamodel.catalog.migrations.steps import UPGRADE_ADVICE
+from datamodel.catalog.migrations.m4_peers import UPGRADE_ADVICE
 from datamodel.catalog.rows import REGIONS, TableRow
 from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -5,7 +5,7 @@ the rows (`runtime/cluster/catalog.py`). Read first: `rows.py`, then `tables/tab
 
     tables/             table descriptions, and the requests that create and change them
     global_tables/      replicas in other regions, and the settings that they share
-    migrations/         the global tables of releases 0.x in today's form
+    migrations/         the numbered steps that give old rows today's form
     strong_tables/      global tables with strong consistency, whose items are in the stretch cluster
     throughput/         throughput limits, and how routers share them
     scaling/            the rows of Application Auto Scaling

@@ -12,7 +12,7 @@ from datamodel.catalog.global_tables.watching import (
     next_row,
     state_of,
 )
-from datamodel.catalog.migrations.restores import sweep_order
+from datamodel.catalog.migrations.m3_stale_copies import sweep_order
 from datamodel.catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update

@@ -29,7 +29,6 @@ from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.global_tables.replica_scaling import targets_to_set
 from datamodel.catalog.global_tables.replica_updates import replica_of
 from datamodel.catalog.jobs import replication_job, sharing_job
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
 from datamodel.catalog.stored_rows import parse_row
@@ -41,7 +40,7 @@ from router.regions.shared_tables import region_call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, left_s, new_uuid, now_ms
 from runtime.cluster.catalog import RowWrite, WritePlan, insert
-from runtime.cluster.members import member_writes, record_writes
+from runtime.cluster.members import check_migrated, member_writes, record_writes
 from runtime.cluster.new_tables import check_nodes_can_hold, creation
 
 
@@ -61,8 +60,10 @@ async def receive(theirs: TableDescription, call: Call) -> ExchangeResponse:
 
     async def plan() -> WritePlan[ExchangeResponse]:
         table = await fetch_table(theirs.name, call, left_s(call))
-        if table is not None and _is_member(adopted(table).replication, replication_of(theirs)):
-            return await _merge(table, theirs, call)
+        if table is not None:
+            check_migrated(table)
+            if _is_member(table.replication, replication_of(theirs)):
+                return await _merge(table, theirs, call)
         return await without_replica(table, theirs, call)
 
     return await change_catalog(call, plan)
@@ -77,7 +78,7 @@ def _is_member(ours: Replication | None, theirs: Replication) -> bool:
 async def _merge(
     table: TableDescription, theirs: TableDescription, call: Call
 ) -> WritePlan[ExchangeResponse]:
-    changed = adopted(table)
+    changed = table
     ours, news = replication_of(changed), replication_of(theirs)
     # A change would make the job that creates the table begin its step again. The caller repeats its news.
     if table.status != "CREATING" and not is_outsider(ours, news.region, members_of(news)):

@@ -12,7 +12,7 @@ import grpc
 
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.watching import why_refused
-from datamodel.catalog.migrations.steps import UPGRADE_ADVICE
+from datamodel.catalog.migrations.m4_peers import UPGRADE_ADVICE
 from datamodel.catalog.regions import Replication, is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -7,11 +7,17 @@ from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import own_member, replication_of, with_event
 from datamodel.catalog.global_tables.next_steps import is_alone
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.migrations.adoption import adopted
+from datamodel.catalog.migrations import m1_members
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import RowWrite, insert, remove, update
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, insert, remove, update
 from runtime.cluster.catalog_view import CatalogView
+
+
+def check_migrated(table: TableDescription) -> None:
+    """Raise `CatalogUnavailable` if a table's members have an old form. The acting admin will change that."""
+    if m1_members.is_due(table):
+        raise CatalogUnavailable(f"the row of the table {table.name} is being migrated; try again")
 
 
 def member_writes(
@@ -28,7 +34,7 @@ def member_writes(
         after = with_event(after, replication_of(after).region, Event.DETACHED)
     known, writes = replication_of(after), []
     if own_member(known).has_ended:
-        if (earlier := adopted(before).replication) is None or not own_member(earlier).has_ended:
+        if not _has_ended(before):
             asked_ms = (after.deleted_ms or 0) if after.status == "DELETING" else now_ms
             members = members_of(known)
             record = ended_record(known.global_id, known.region, members, now_ms, asked_ms)
@@ -37,6 +43,15 @@ def member_writes(
             after = replace(after, replication=None, rules_version=after.rules_version + 1)
     after = replace(after, version=before.version + 1)
     return [update(after), *map(insert, change_jobs(before, after, now_ms)), *writes]
+
+
+def _has_ended(table: TableDescription) -> bool:
+    """Return whether a row is what an ended replica has left. It need not be migrated."""
+    known = table.replication
+    if known is None or known.replicas:
+        return False
+    own = members_of(known).get(known.region)
+    return own is not None and own.has_ended
 
 
 def record_writes(view: CatalogView, record: SettingRow) -> list[RowWrite]:

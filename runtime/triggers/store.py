@@ -9,7 +9,6 @@ positions#<trigger>   final-<n>#<group>   the FinalPosition of the stream that i
 positions#<trigger>   snapshot            Snapshot
 given-up#<trigger>    <time>#<sequence>   GivenUp
 zips-2                <zip id>            the time of the upload, in Unix seconds
-zips                  <zip id>            the same, as releases up to 0.8.0 list it
 zip#<zip id>          <number>            a piece of the file
 log#<function>        <admin>             LogLine, the newest ones
 """
@@ -35,8 +34,6 @@ SQS keeps a failure report for at most as long.
 PIECE_BYTES: Final = 256 << 10
 """The size of the pieces in which a zip file is stored. Each must fit into an item of 400 KB."""
 ZIPS: Final = "zips-2"
-OLD_ZIPS: Final = "zips"
-"""An admin up to 0.8.0 deletes every file of this list that no `$LATEST` has: it knows no versions or layers."""
 
 _T = TypeVar("_T")
 
@@ -171,14 +168,9 @@ class TriggerStore:
         for at in range(0, len(data), PIECE_BYTES):
             await self.put(f"zip#{zip_id}", {f"{at:010d}": data[at : at + PIECE_BYTES]})
 
-    async def relist_zip(self, zip_id: str) -> None:
-        """Move a zip file from `OLD_ZIPS` to `ZIPS`, so that an admin up to 0.8.0 does not delete it."""
-        await self.put(ZIPS, {zip_id: self._wall_clock()})
-        await self._table.delete(OLD_ZIPS, [zip_id])
-
     async def listed_zips(self) -> dict[str, float]:
         """Return when each zip file was listed, in Unix seconds, by its id."""
-        return await self.get(OLD_ZIPS, float) | await self.get(ZIPS, float)
+        return await self.get(ZIPS, float)
 
     async def zip_file(self, zip_id: str) -> bytes:
         """Return the stored pieces of a zip file, joined.
@@ -190,8 +182,7 @@ class TriggerStore:
     async def delete_zip(self, zip_id: str) -> None:
         """Delete a zip file."""
         await self.clear(f"zip#{zip_id}")
-        for topic in (OLD_ZIPS, ZIPS):
-            await self._table.delete(topic, [zip_id])
+        await self._table.delete(ZIPS, [zip_id])
 
     async def logs(self, function: str) -> dict[str, list[LogLine]]:
         """Return a function's newest lines, by the admin that ran it."""

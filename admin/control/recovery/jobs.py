@@ -23,7 +23,7 @@ from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.migrations.restores import after_recovery
+from datamodel.catalog.migrations.m3_stale_copies import after_recovery
 from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import RowWrite, insert, remove, update

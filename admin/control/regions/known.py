@@ -26,8 +26,7 @@ from datamodel.catalog.global_tables.membership import (
 )
 from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
 from datamodel.catalog.global_tables.repairs import with_loss_accepted, with_repair_requested
-from datamodel.catalog.migrations.adoption import adopted
-from datamodel.catalog.migrations.departures import with_departures
+from datamodel.catalog.migrations.m1_members import after_departures
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -40,7 +39,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.catalog_view import RowChange
-from runtime.cluster.members import member_writes
+from runtime.cluster.members import check_migrated, member_writes
 from runtime.process.channels import OWN_CONNECTION
 from runtime.settings.addresses import parse_listen
 
@@ -331,7 +330,7 @@ def _has_replica(table: TableDescription, region: str) -> bool:
 
 def _given_up(table: TableDescription, regions: list[str], now_ms: int) -> TableDescription:
     """Return a table without these members, whose last writes may have reached only some of the others."""
-    table = adopted(with_departures(table, regions, now_ms))
+    table = after_departures(table, regions, now_ms)
     for region in regions:
         table = with_event(table, region, Event.DETACHED)
     return with_repair_requested(table, f"removed:{now_ms}", now_ms)
@@ -348,7 +347,9 @@ async def _change_members(
 
     async def plan() -> WritePlan[_Result]:
         table = await catalog.fetch_table(name) if name in catalog.view.tables else None
-        changed, result = change(table and adopted(table))
+        if table is not None:
+            check_migrated(table)
+        changed, result = change(table)
         if table is None or changed is None:
             return [], result
         return member_writes(catalog.view, table, changed, now_ms()), result

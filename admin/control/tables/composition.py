@@ -1,7 +1,5 @@
 """Assembles the parts of an admin that create, change and delete tables."""
 
-from collections.abc import Callable
-
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
 from admin.control.tables.exchanges import Exchanges
@@ -11,12 +9,11 @@ from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
 from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs, SettingsReconciler
-from admin.control.tables.shard_ids import ShardIdReconciler
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
 from admin.control.tables.throughput_use import ThroughputUseReconciler
 from datamodel.catalog.job_kinds import JobKind
-from runtime.inspection.asking import Inspection
+from runtime.triggers.store import TriggerStore
 
 
 class TablesFeature(Feature):
@@ -30,7 +27,6 @@ class TablesFeature(Feature):
     def __init__(
         self,
         context: AdminContext,
-        inspect: Callable[[], Inspection],
         *,
         on_demand_partitions: int,
         stream_retention_s: float,
@@ -42,7 +38,8 @@ class TablesFeature(Feature):
         )
         tables = TableJobs(catalog, partitions, clock, on_demand_partitions)
         self.exchanges = exchanges = Exchanges(catalog, client, context.peers, clock)
-        migrations = MigrationReconciler(catalog, context.peers, clock)
+        triggers = TriggerStore(catalog, client, clock)
+        migrations = MigrationReconciler(catalog, context.peers, triggers, clock)
         of_replicas = merge_handlers(
             RegionJobs(catalog, partitions, tables, exchanges, clock).handlers(),
             SettingsJobs(catalog, exchanges, clock).handlers(),
@@ -54,7 +51,6 @@ class TablesFeature(Feature):
         )
         self.reconcilers = (
             StreamReconciler(catalog, context.platform.deletion_clock, stream_retention_s),
-            ShardIdReconciler(catalog, clock, inspect if platform.on_inspect else None),
             PolicyReconciler(catalog),
             migrations,
             ThroughputUseReconciler(catalog, client),

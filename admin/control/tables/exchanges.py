@@ -10,14 +10,13 @@ from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from datamodel.catalog.global_tables.members import Member
 from datamodel.catalog.global_tables.membership import heard, replication_of
-from datamodel.catalog.migrations.adoption import adopted
-from datamodel.catalog.migrations.steps import may_exchange
+from datamodel.catalog.migrations.m4_peers import may_exchange
 from datamodel.catalog.stored_rows import row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, Proof
 from runtime.cluster.catalog import CatalogClient, WritePlan
 from runtime.cluster.client import ClusterClient
-from runtime.cluster.members import member_writes
+from runtime.cluster.members import check_migrated, member_writes
 from runtime.cluster.proofs import read_proof
 
 TIMEOUT_S: Final = 5.0
@@ -66,7 +65,8 @@ class Exchanges:
             found = await self._catalog.fetch_table(table.name)
             if not (found and found.replication and found.replication.global_id == global_id):
                 return [], None
-            changed = heard(adopted(found), region, answer.members)
+            check_migrated(found)
+            changed = heard(found, region, answer.members)
             now_ms = int(self._wall_clock() * 1000)
             return member_writes(self._catalog.view, found, changed, now_ms), None
 

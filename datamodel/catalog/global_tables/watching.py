@@ -50,7 +50,7 @@ class Watch(msgspec.Struct, frozen=True):
     Attributes:
         cluster_id: The id of the cluster that answered at its address.
         beat: The last heartbeat that the other region has stored.
-        horizon_us: Read only by `migrations.restores`. It no longer advances.
+        horizon_us: Read only by `migrations.m3_stale_copies`. It no longer advances.
         stage: `OLDER`, or empty. Any other stored value counts as empty.
         found_ms: When it was last found to have lost time; 0: never.
         beat_us: When it stored `beat`, by its own clock; 0 if it does not say.
@@ -76,7 +76,7 @@ class Watched(msgspec.Struct, frozen=True):
 
     Attributes:
         beat: The last heartbeat received.
-        stage: Empty, except during the migration of a restored copy (`migrations.restores`).
+        stage: Empty, except during the migration of a restored copy (`migrations.m3_stale_copies`).
         found_ms: When the other region last found that this one had lost time; 0: never.
         beat_us: When the last heartbeat came, by this region's clock.
     """

@@ -17,7 +17,6 @@ from datamodel.catalog.global_tables.replica_updates import (
     update_replicas,
 )
 from datamodel.catalog.global_tables.shared_settings import with_keys, with_settings
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.scaling.targets import ScalableTarget
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS, KeyName
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -35,6 +34,7 @@ from router.tables.other_regions import (
     find_key_elsewhere,
     regions,
 )
+from runtime.cluster.members import check_migrated
 
 
 async def replica_change(
@@ -56,9 +56,10 @@ async def replica_change(
     def change(table: TableDescription) -> TableUpdate:
         services = call.services
         known = tuple(regions(services))
-        current = table if updates[0].Update else adopted(table)
+        if not updates[0].Update:
+            check_migrated(table)
         update = update_replicas(
-            updates, current, region=services.region, known=known, now_ms=now_ms(call)
+            updates, table, region=services.region, known=known, now_ms=now_ms(call)
         )
         if keys and (keyed := with_keys(update.table, keys, now_ms(call))) is not update.table:
             update = TableUpdate(replace(keyed, version=table.version + 1), update.shown)

@@ -11,7 +11,6 @@ from datamodel.catalog.global_tables.legacy import (
     update_global_table,
 )
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.context import Call
 from router.operations.global_tables.create_global_table import check_members
@@ -19,6 +18,7 @@ from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
 from router.tables.other_regions import regions
 from runtime.cluster.catalog import RowWrite, insert
+from runtime.cluster.members import check_migrated
 
 
 async def handle(request: UpdateGlobalTableInput, call: Call) -> Mapping[str, Any]:
@@ -28,13 +28,15 @@ async def handle(request: UpdateGlobalTableInput, call: Call) -> Mapping[str, An
     table = await fetch_table(name, call, left_s(call))
     if table is None:
         raise no_global_table(name)
-    update_global_table(request.ReplicaUpdates, adopted(table), now_ms(call))
+    check_migrated(table)
+    update_global_table(request.ReplicaUpdates, table, now_ms(call))
     added = [each.Create.RegionName for each in request.ReplicaUpdates if each.Create is not None]
     check_known(added, services.region, tuple(regions(services)))
     await check_members(added, table, call)
 
     def change(found: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
-        changed = update_global_table(request.ReplicaUpdates, adopted(found), now_ms(call))
+        check_migrated(found)
+        changed = update_global_table(request.ReplicaUpdates, found, now_ms(call))
         return changed, [insert(job) for job in change_jobs(found, changed, now_ms(call))]
 
     changed = await change_table(name, call, lambda: no_global_table(name), change)

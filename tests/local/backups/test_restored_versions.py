@@ -4,9 +4,10 @@ import asyncio
 import json
 
 from admin.triggers import reconciler
+from datamodel.catalog.migrations.m6_zips import OLD_ZIPS
 from datamodel.catalog.triggers.rows import FunctionRow
 from datamodel.catalog.triggers.version_rows import AliasRow, VersionRow
-from runtime.triggers.store import OLD_ZIPS
+from runtime.triggers.store import ZIPS
 from tests.local.backups.everything import OLD_KEY, outside, served
 from tests.local.backups.operators import missing
 from tests.local.database import on_loop
@@ -61,21 +62,27 @@ async def test_a_zip_file_is_kept_while_anything_needs_it(tmp_path, monkeypatch)
 
 
 @on_loop
-async def test_no_zip_file_of_a_version_stays_in_the_list_from_which_old_admins_delete(
+async def test_zip_files_move_from_the_old_list_and_the_unused_one_is_deleted(
     tmp_path, monkeypatch
 ):
     with outside() as world:
         async with served(tmp_path, world, *KEY) as cluster:
             functions = cluster.client("lambda")
             store = cluster.admin.api.cluster_backups.context.triggers
-            with monkeypatch.context() as patch:  # as an old admin lists an upload
-                patch.setattr("runtime.triggers.store.ZIPS", OLD_ZIPS)
-                for name in ("orders", "deleted"):
-                    await asyncio.to_thread(zip_function, functions, "", name)
+            for name in ("orders", "deleted"):
+                await asyncio.to_thread(zip_function, functions, "", name)
             await call(functions.publish_version, **F)
             await call(functions.delete_function, FunctionName="deleted")
             kept = cluster.admin.catalog.view.rows(FunctionRow)["orders"].code.zip_id
-            assert set(await store.listed_zips()) - set(await store.get(OLD_ZIPS, float)) == {kept}
+            await cluster.admin.reconcile_now()
+            old = await store.listed_zips()
+            await store.put(OLD_ZIPS, old)
+            await store.clear(ZIPS)
+            assert (len(old), await store.listed_zips()) == (2, {})
+            for each in cluster.admin._reconcilers:  # as when the admin has lost its lease
+                each.forget()
+            await cluster.admin.reconcile_now()
+            assert (await store.get(OLD_ZIPS, float), await store.listed_zips()) == ({}, old)
             monkeypatch.setattr(reconciler, "UNUSED_ZIP_S", -60)
             await cluster.admin.reconcile_now()
             assert set(await store.listed_zips()) == {kept}

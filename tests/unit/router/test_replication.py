@@ -12,6 +12,7 @@ from datamodel.catalog.global_tables.members import Event, Member, State
 from datamodel.catalog.global_tables.membership import with_event, with_members
 from datamodel.catalog.global_tables.replica_updates import IN_USE
 from datamodel.catalog.global_tables.shared_settings import noted
+from datamodel.catalog.migrations.m1_members import adopted
 from datamodel.catalog.regions import TableReplica
 from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
@@ -31,6 +32,7 @@ from proto.replication_pb2 import (
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import Reason, Refused, Write, Written, WrongPartition
 from router.regions.service import RegionService
+from runtime.cluster.catalog import update
 from runtime.cluster.members import member_writes
 from tests.unit.admin.harness import TABLE, global_table
 from tests.unit.router.table_operations_harness import CREATE, away, elsewhere, run
@@ -90,6 +92,23 @@ def test_a_new_or_lost_replica_is_made_and_serves_nothing(asked):
         assert table.key_schema == TABLE.key_schema
         assert table.uuid != TABLE.uuid
         assert table.replication.replicas == (TableReplica(THERE, "ACTIVE"),)
+
+    run(scenario)
+
+
+def test_a_row_without_members_is_changed_only_by_its_migration():
+    async def scenario(router):
+        await shared(router)
+        table = await router.catalog.fetch_table("orders")
+        old = replace(table, replication=replace(table.replication, settings=()))
+        news = saying(Member(1, State.GONE))
+        for row, is_refused in ((old, True), (adopted(old), False)):
+            stored = await router.catalog.fetch_table("orders")
+            await router.catalog.write([update(replace(row, version=stored.version + 1))])
+            with pytest.raises(Exception, match="being migrated") if is_refused else nullcontext():
+                await exchange(router, news)
+            after = await router.catalog.fetch_table("orders")
+            assert (after.version == stored.version + 1) == is_refused
 
     run(scenario)
 

@@ -11,8 +11,8 @@ from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.watching import WATCHED, Watched, next_row
 from datamodel.catalog.job_kinds import DISASSOCIATE, Step
 from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.migrations.adoption import adopted
-from datamodel.catalog.migrations.steps import may_exchange
+from datamodel.catalog.migrations.m1_members import adopted
+from datamodel.catalog.migrations.m4_peers import may_exchange
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
 from runtime.cluster.catalog_view import CatalogView
@@ -34,7 +34,7 @@ async def adapter(control, *rows, theirs=None):
     await control.until(lambda view: REGIONS in view.settings)
     peers = AsyncMock(caller=lambda _: {})
     peers.fetch_table.side_effect = NotYet() if theirs is None else lambda *_: theirs
-    return MigrationReconciler(control.catalog, peers, lambda: control.seconds), peers
+    return MigrationReconciler(control.catalog, peers, None, lambda: control.seconds), peers
 
 
 def member(control, region):

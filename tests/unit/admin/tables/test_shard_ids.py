@@ -1,48 +1,27 @@
 """When an upgraded cluster begins to give shards ids with a time."""
 
-import asyncio
-from contextlib import nullcontext
-from dataclasses import replace
-from types import SimpleNamespace
-
-import pytest
-
-from admin.control.tables.shard_ids import LEAD_MS, RUNS_IN_A_ROW, ShardIdReconciler
-from datamodel.catalog.rows import NEXT_TABLE_ID
-from proto.wire.features import INSPECTIONS, TIMED_SHARD_IDS
-from runtime.inspection.asking import UNREACHABLE, Process
+from admin.control.tables.migrations import MigrationReconciler
+from datamodel.catalog.migrations.m5_shard_ids import LEAD_MS
+from datamodel.catalog.rows import NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
 from runtime.streams.stream_ids import parse_shard_id, shard_id
-
-UP, DOWN = Process("storagenode", "a"), Process("storagenode", "b", error=UNREACHABLE)
-ROUTER, ADMIN = (Process(role, role, features=TIMED_SHARD_IDS) for role in ("router", "admin"))
-UPGRADED = [UP, UP, DOWN, ROUTER, ADMIN]
+from tests.unit.admin.harness import run
 
 
-@pytest.mark.parametrize(
-    "doubtful",
-    [
-        [*UPGRADED, replace(ROUTER, features=INSPECTIONS)],
-        [*UPGRADED, replace(ADMIN, features=INSPECTIONS)],
-        [UP, UP, UP, ADMIN],
-        [*UPGRADED, DOWN],
-    ],
-)
-def test_ids_change_only_after_several_runs_without_an_older_process(doubtful):
-    settings, found = {NEXT_TABLE_ID: None}, SimpleNamespace()
+def test_only_shards_from_after_the_migration_get_ids_with_a_time():
+    async def scenario(control):
+        migrations = MigrationReconciler(control.catalog, None, None, lambda: 100.0)
+        assert not migrations.has_work, "the first table brings the setting"
+        control.ask(SettingRow(NEXT_TABLE_ID, {"next": 20}))
+        await control.until(lambda view: NEXT_TABLE_ID in view.settings)
+        assert migrations.has_work
+        await migrations.reconcile()
+        await control.until(lambda view: TIMED_SHARD_IDS in view.settings)
+        assert not migrations.has_work
+        from_ms, settings = 100_000 + LEAD_MS, control.catalog.view.settings
+        for group in (7, (1 << 64) - 1):
+            older, newer = (shard_id(group, 9, at, settings) for at in (from_ms - 1, from_ms))
+            assert older == shard_id(group, 9, from_ms, {}) < newer
+            assert parse_shard_id(older) == (group, 9, None)
+            assert parse_shard_id(newer) == (group, 9, from_ms)
 
-    async def write(writes):
-        settings.update((each.row.name, each.row) for each in writes)
-
-    catalog = SimpleNamespace(view=SimpleNamespace(settings=settings), write=write)
-    reconciler = ShardIdReconciler(catalog, lambda: 100.0, lambda: nullcontext(found))
-    for processes in [UPGRADED] * (RUNS_IN_A_ROW - 1) + [doubtful] + [UPGRADED] * RUNS_IN_A_ROW:
-        assert reconciler.has_work
-        found.processes = processes
-        asyncio.run(reconciler.reconcile())
-    assert not reconciler.has_work
-    from_ms = 100_000 + LEAD_MS
-    for group in (7, (1 << 64) - 1):
-        older, newer = (shard_id(group, 9, at, settings) for at in (from_ms - 1, from_ms))
-        assert older == shard_id(group, 9, from_ms, {}) < newer
-        assert parse_shard_id(older) == (group, 9, None)
-        assert parse_shard_id(newer) == (group, 9, from_ms)
+    run(scenario)

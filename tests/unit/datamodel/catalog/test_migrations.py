@@ -8,13 +8,11 @@ import pytest
 from datamodel.catalog.global_tables.members import Member, State, members_of, with_member
 from datamodel.catalog.global_tables.watching import OLDER, WATCH, Watch, Watched, next_row
 from datamodel.catalog.job_kinds import DELETE_TABLE
-from datamodel.catalog.migrations import restores
-from datamodel.catalog.migrations.adoption import (
-    adopted,
-    is_shut_out,
-    with_progress_of,
-)
+from datamodel.catalog.migrations import m3_stale_copies
 from datamodel.catalog.migrations.departures import departure_ms
+from datamodel.catalog.migrations.m1_members import adopted
+from datamodel.catalog.migrations.m2_jobs import with_progress_of
+from datamodel.catalog.migrations.m4_peers import is_shut_out
 from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
 from datamodel.catalog.rows import NodeRow, SettingRow
 from tests.unit.admin.harness import TABLE, global_table
@@ -132,18 +130,18 @@ def test_an_adopted_replica_joins_only_those_that_list_it():
 
 def test_only_a_copy_from_before_the_upgrade_waits_for_the_admin():
     lost, stored = Watch(stage=OLDER, found_ms=7), SettingRow("w", {"beat": 3, "horizon_us": 0})
-    order = restores.sweep_order("w", stored, lost, ())
-    assert order.values["stage"] == restores.SWEEPING
-    assert restores.sweep_order("w", order, lost, ()) is order
-    assert restores.sweep_order("w", None, lost, [row()])
-    swept = replace(order, values={**order.values, "stage": restores.SWEPT})
+    order = m3_stale_copies.sweep_order("w", stored, lost, ())
+    assert order.values["stage"] == m3_stale_copies.SWEEPING
+    assert m3_stale_copies.sweep_order("w", order, lost, ()) is order
+    assert m3_stale_copies.sweep_order("w", None, lost, [row()])
+    swept = replace(order, values={**order.values, "stage": m3_stale_copies.SWEPT})
     for setting, watch in (
         (swept, lost),
         (stored, Watch()),
         (None, lost),
         (next_row("w", None, Watched(3)), lost),
     ):
-        assert restores.sweep_order("w", setting, watch, [global_table({})]) is None
+        assert m3_stale_copies.sweep_order("w", setting, watch, [global_table({})]) is None
 
 
 @pytest.mark.parametrize(("sent_us", "is_stale"), [(99, True), (100, False)])
@@ -151,4 +149,4 @@ def test_a_recovery_beside_an_older_region_must_not_go_back_before_forgotten_del
     sent_us, is_stale
 ):
     settings = {WATCH + THERE: next_row(WATCH + THERE, None, Watch(horizon_us=100))}
-    assert restores.after_recovery(row(), settings, sent_us).awaits_copy == is_stale
+    assert m3_stale_copies.after_recovery(row(), settings, sent_us).awaits_copy == is_stale

@@ -1,4 +1,4 @@
-"""Reads the rows and jobs of older releases as members and events. Pure.
+"""Step 1: gives the global tables of releases up to 0.17.6 members. Pure.
 
 An older process changes `Replication.replicas`, and passes the members' entries on unread. So its rows can lack
 entries, or have outdated ones. A replica without an entry gets the same id in every region: 1, or just above the
@@ -8,15 +8,11 @@ All functions leave the table's version as it is, and return the table itself if
 """
 
 from collections.abc import Collection
-from typing import Final
 
 from msgspec import structs
 
 from datamodel.catalog.global_tables.members import Event, Member, State, members_of
 from datamodel.catalog.global_tables.membership import (
-    heard,
-    live_members,
-    own_member,
     replication_of,
     with_event,
     with_members,
@@ -24,20 +20,23 @@ from datamodel.catalog.global_tables.membership import (
 from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.migrations.departures import (
     departure_ms,
-    has_given_up,
     with_departures,
 )
 from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import JobRow, NodeRow
+from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
-LAST_ROW: Final = "replica"
-"""The argument of a job `disassociate` that only tells the others: the table as it last was with its replicas."""
-IS_SETTLED: Final = "is_active"
-"""Such a job has this argument if another one gives the table its rules and its status."""
+
+def is_due(table: TableDescription) -> bool:
+    """Return whether a table's members wait for this step. Nothing else may change them until then."""
+    return adopted(table) is not table
 
 
-# --- this region's rows and jobs -------------------------------------------------------------------------
+def after_departures(
+    table: TableDescription, regions: Collection[str], now_ms: int
+) -> TableDescription:
+    """Return a table that has given these regions up, with a record for members that are not migrated."""
+    return adopted(with_departures(table, regions, now_ms))
 
 
 def adopted(table: TableDescription, nodes: Collection[NodeRow] = ()) -> TableDescription:
@@ -107,45 +106,3 @@ def with_ability(member: Member, *, can_repair: bool) -> Member:
 
 def _filling(member: Member) -> Member:
     return structs.replace(member, incarnation=member.incarnation + 1, state=State.FILLING)
-
-
-def with_progress_of(table: TableDescription, job: JobRow, now_ms: int) -> TableDescription:
-    """Return an adopted table with what an older admin has noted only in a job that deletes a replica."""
-    known = replication_of(table)
-    live = live_members(known)
-    abandoned = [each for each in str(job.args.get("abandoned", "")).split() if each in live]
-    if "has_left" in job.args or (table.status == "DELETING" and abandoned and abandoned == live):
-        return with_event(table, known.region, Event.DETACHED)
-    return adopted(with_departures(table, abandoned, now_ms))
-
-
-# --- other regions' rows ---------------------------------------------------------------------------------
-
-
-def is_replica(row: TableDescription | None, of: Replication) -> bool:
-    """Return whether a row belongs to the same global table."""
-    return bool(row and row.replication and row.replication.global_id == of.global_id)
-
-
-def is_shut_out(ours: Replication, theirs: Replication) -> bool:
-    """Return whether another region does not count this replica, and must not be made to.
-
-    A replica that was deleted under an older release has left no entry. If a restore brings it back, all that shows
-    is that the others do not list it.
-    """
-    own = own_member(ours)
-    is_recent = own.can_repair or own.state is State.FILLING
-    return has_given_up(theirs, ours) or not (is_recent or theirs.replica(ours.region))
-
-
-def with_their_members(table: TableDescription, theirs: Replication) -> TableDescription:
-    """Return a table with the entries that a member's row passes on."""
-    known = replication_of(table)
-    news = {theirs.region: members_of(known)[theirs.region], **members_of(theirs)}
-    for region in (known.region, theirs.region):
-        if region in news and news[region].has_ended and not news[region].can_repair:
-            news[region] = members_of(known)[region]  # both have tables, so it is an earlier one's
-    news[theirs.region] = max(
-        news[theirs.region], members_of(known)[theirs.region], key=lambda each: each.rank
-    )
-    return heard(table, theirs.region, news)

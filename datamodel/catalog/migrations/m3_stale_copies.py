@@ -1,7 +1,7 @@
-"""Keeps data from before the upgrade from bringing back items whose deletion an older release has forgotten. Pure.
+"""Step 3: keeps a copy from before the upgrade from bringing back items whose deletion is forgotten. Pure.
 
-Older releases forget a deletion after ten minutes, and have no horizon. Instead a restored region sweeps: it looks
-up each of its items in the others, which refuse its writes until it takes a heartbeat again.
+Releases up to 0.17.6 forget a deletion after ten minutes, and have no horizon. Instead a restored region sweeps: it
+looks up each of its items in the others, which refuse its writes until it takes a heartbeat again.
 This release has no sweep, so it makes the replicas STALE before it takes the heartbeat.
 
 No region has forgotten anything in that way since a router of this release has stored its heartbeat. So a copy that
@@ -14,8 +14,8 @@ from typing import Final
 from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import replication_of, with_event
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, Watched, state_of
-from datamodel.catalog.migrations.adoption import adopted
 from datamodel.catalog.migrations.departures import unmigrated_peers
+from datamodel.catalog.migrations.m1_members import adopted
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
