@@ -1,20 +1,20 @@
 """The commands' client of DynamoDB's API. It works with AWS and emulators too. Read `endpoints.py` first.
 
-flags.py            the flags for endpoints, pace and previews
-choosing.py         opens the endpoints that those flags name
-credentials.py      which key signs
-sdk_chain.py        keys and hosts from botocore
-aws_hosts.py        AWS's usual hosts, and the proxy for them
-endpoints.py        signed calls with retries
-transport.py        HTTP
-tables.py           listing, describing and creating tables
-definitions.py      what a table's description says (pure)
-keys.py             keys as users type and read them (pure)
-pacing.py           how fast a table is read and written
-scanning.py         the parallel scan
-writing.py          writes in batches
-exports.py          exports in a folder or a bucket
-spool.py            an encrypted temporary file
-moves.py            the guard for tables that are being moved
-replicator_state.py what a replicator stores at its target
+flags.py             the flags for endpoints, pace and previews
+choosing.py          opens the endpoints that those flags name
+credentials.py       which key signs
+sdk_chain.py         keys and hosts from botocore
+aws_hosts.py         AWS's usual hosts, and the proxy for them
+endpoints.py         signed calls with retries
+transport.py         HTTP
+tables.py            listing, describing and creating tables
+definitions.py       what a table's description says (pure)
+keys.py              keys as users type and read them (pure)
+pacing.py            how fast a table is read and written
+scanning.py          the parallel scan
+writing.py           writes in batches
+exports.py           exports in a folder or a bucket
+spool.py             an encrypted temporary file
+moves.py             the guard for tables that are being moved
+replicator_state.py  what a replicator stores at its target
 """
