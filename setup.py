@@ -1,8 +1,7 @@
 """Build hook: where packages go when installed, and the protobuf code, generated before they are collected.
 
 An installation takes the name `quorate` alone. The folders of the source tree go into `quorate/_server`, which the
-`quorate` command puts first on its path (`quorate/launcher.py`); two modules go into a folder `proto` that is no
-package of its own, so that it lies beside proto-plus or within it. An editable installation leaves all where it is.
+`quorate` command puts first on its path (`quorate/launcher.py`). An editable installation leaves all where it is.
 
 `python setup.py build_proto` generates the code alone. Everything else about the package is in pyproject.toml.
 """
@@ -27,8 +26,7 @@ def installed_packages() -> dict[str, str]:
     )
     folders = {f"quorate._server.{name}": name.replace(".", "/") for name in server}
     own = find_packages(str(ROOT), include=["quorate", "quorate.*"])
-    folders |= {name: name.replace(".", "/") for name in own}
-    return {"proto": "quorate/_proto", **folders}
+    return folders | {name: name.replace(".", "/") for name in own}
 
 
 def editable_packages() -> dict[str, str]:

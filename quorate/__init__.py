@@ -10,8 +10,7 @@ Lives here, and may be counted on from release to release:
 
 The client needs `grpcio` and `protobuf` and nothing else; importing `quorate` itself needs nothing. The cluster is
 started with the `quorate` command, whose code (`launcher.py`) is not for importing. Neither are `_local/`, which
-is `quorate local`, `_client/`, which has the typed client's parts, and `_proto/`, which keeps the generated client
-at its former path.
+is `quorate local`, and `_client/`, which has the typed client's parts.
 """
 
 from typing import Final

@@ -31,10 +31,6 @@ class Song(proto.Message):
     title = proto.Field(proto.STRING, number=1)
 assert Song.deserialize(Song.serialize(Song(title="Sinnerman"))).title == "Sinnerman"
 """
-FORMER_IMPORT_WORKS = """
-from proto import dynamodb_pb2, dynamodb_pb2_grpc
-assert dynamodb_pb2.GetItemRequest(table_name="t").table_name == "t" and dynamodb_pb2_grpc.DynamoDBStub
-"""
 
 
 def check_whole(environment: Environment, install: Callable[[], None]) -> None:
@@ -42,7 +38,6 @@ def check_whole(environment: Environment, install: Callable[[], None]) -> None:
     install()
     environment.pip("check")
     environment.run(NEIGHBOURS_WORK)
-    environment.run(FORMER_IMPORT_WORKS)
     project = make_project(environment.folder / "project")
     command = environment.quorate
     variables = plain_environment(PYTHONPATH=str(project))
@@ -102,7 +97,6 @@ def main() -> int:
             environment.pip("install", *oldest)
             environment.pip("install", "--no-deps", str(wheel))
             environment.run(CLIENT_WORKS)
-            environment.run(FORMER_IMPORT_WORKS)
 
         for way in (wheel_first, source_last, git_url, client_alone):
             begun = time.monotonic()

@@ -28,14 +28,14 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return built
 
 
-def test_wheel_takes_one_name_and_two_modules_beside_proto_plus(wheel):
+def test_wheel_takes_one_name(wheel):
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
         top_level = archive.read(f"quorate-{__version__}.dist-info/top_level.txt").decode().split()
     outside = {name for name in names if name.split("/")[0] != "quorate"}
     information = {name for name in outside if name.startswith(f"quorate-{__version__}.dist-info/")}
-    assert outside - information == {"proto/dynamodb_pb2.py", "proto/dynamodb_pb2_grpc.py"}
-    assert top_level == ["proto", "quorate"]
+    assert outside == information
+    assert top_level == ["quorate"]
 
 
 def test_wheel_holds_every_module_and_data_file_of_the_cluster(wheel):
@@ -70,10 +70,7 @@ assert not {"grpc", "google.protobuf"} & set(sys.modules), "the package itself n
 import quorate.client, quorate.dynamodb_pb2_grpc
 for name in ("plyvel", "pysyncobj", "msgspec", "uvloop", "httptools", "prometheus_client", "admin", "proto"):
     assert name not in sys.modules, name
-from proto import dynamodb_pb2, dynamodb_pb2_grpc
-assert dynamodb_pb2.Item is quorate.dynamodb_pb2.Item
-assert dynamodb_pb2_grpc.DynamoDBStub is quorate.dynamodb_pb2_grpc.DynamoDBStub
-assert quorate.__file__.startswith(sys.argv[1]) and dynamodb_pb2.__file__.startswith(sys.argv[1])
+assert quorate.__file__.startswith(sys.argv[1])
 """
     site = str(tmp_path / "site")
     command = [sys.executable, "-c", code, site]
