@@ -9,8 +9,6 @@ metadata:
 data:
   # For `quorate status` and other commands, in any pod.
   QUORATE_ADMIN: admin.quorate.svc.cluster.local:50051
-  # Only for pods of earlier manifests, which read this map again if they restart. Present pods override it.
-  QUORATE_INSECURE: "true"
   QUORATE_INITIAL_CLUSTER: >-
     storage-az1-0@az1=storage-az1-0.storage.quorate.svc.cluster.local:7000,storage-az2-0@az2=storage-az2-0.storage.quorate.svc.cluster.local:7000,storage-az3-0@az3=storage-az3-0.storage.quorate.svc.cluster.local:7000
 ---
@@ -21,8 +19,6 @@ metadata:
   namespace: "quorate"
 data:
   QUORATE_ADMIN: admin.quorate.svc.cluster.local:50051
-  # Only for pods of earlier manifests, which read this map again if they restart. Present pods override it.
-  QUORATE_INSECURE: "true"
   QUORATE_CATALOG: >-
     storage-az1-0.storage.quorate.svc.cluster.local:7000,storage-az2-0.storage.quorate.svc.cluster.local:7000,storage-az3-0.storage.quorate.svc.cluster.local:7000
   QUORATE_REGION: "us-east-1"

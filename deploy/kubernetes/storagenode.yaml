@@ -40,7 +40,7 @@ spec:
   serviceName: storage
   replicas: 1
   podManagementPolicy: Parallel
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: storagenode, quorate/az: az1}
@@ -139,7 +139,7 @@ spec:
   serviceName: storage
   replicas: 1
   podManagementPolicy: Parallel
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: storagenode, quorate/az: az2}
@@ -238,7 +238,7 @@ spec:
   serviceName: storage
   replicas: 1
   podManagementPolicy: Parallel
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: storagenode, quorate/az: az3}

@@ -282,25 +282,21 @@ def test_a_shell_takes_the_exports(authority, store, tmp_path):
     assert Access.from_exports(text) == Access(key.key_id, key.secret, "eu-west-1", trusted, True)
 
 
-def test_kubernetes_takes_only_earlier_pods_as_proof_of_an_earlier_cluster():
-    def is_earlier(volumes, claimed_at, phase="Pending"):
-        pod = {
-            "spec": {"volumes": [{"name": name} for name in volumes]},
-            "status": {"phase": phase},
-        }
+def test_kubernetes_makes_secrets_by_itself_only_for_a_new_cluster():
+    def check(claimed_at, phase="Pending"):
+        pod = {"status": {"phase": phase}}
         answers = {
             "pods": {"items": [pod]},
             "serviceaccounts/secrets": {"metadata": {"creationTimestamp": "2026-06"}},
             "persistentvolumeclaims": {"items": [{"metadata": {"creationTimestamp": claimed_at}}]},
         }
-        return KubernetesSecrets(lambda _, path: answers[path.split("?")[0]]).has_open_cluster()
+        KubernetesSecrets(lambda _, path: answers[path.split("?")[0]]).check_has_no_data()
 
-    assert is_earlier(["data"], "2026-01", "Running")
-    assert not is_earlier(["data", "process-secrets"], "2026-06")
+    check("2026-06")
     with pytest.raises(Refused, match="quorate-secrets create plain"):
-        is_earlier(["data", "process-secrets"], "2026-01")
+        check("2026-01")
     with pytest.raises(Refused, match="from your saved copy"):
-        is_earlier(["data", "process-secrets"], "2026-06", "Running")
+        check("2026-06", "Running")
 
 
 def test_kubernetes_hands_a_changed_secret_to_its_pods_at_once():

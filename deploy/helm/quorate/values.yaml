@@ -177,6 +177,3 @@ priorityClassName: ""
 # For storage nodes, admins and routers. A changed annotation restarts them.
 podAnnotations: {}
 serviceAccountName: ""
-
-# Only for deploy/kubernetes: keeps pods of its releases without TLS able to restart, and leaves the store to `quorate-s3`.
-earlierManifests: false

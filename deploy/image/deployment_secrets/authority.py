@@ -197,7 +197,7 @@ class Authority:
         return dict(json.loads(stored[DOCUMENT]))
 
     def create(self, stage: str | None = None) -> None:
-        """Generate everything. Without `stage`, an open cluster stays open, and a new one is closed."""
+        """Generate everything. Without `stage`, the cluster must be new, and is closed."""
         if self._store.read(ORIGINALS):
             raise Refused("the secrets exist already")
         for region in self._hosts:
@@ -205,7 +205,9 @@ class Authority:
                 raise Refused(
                     f"processes have a master key, but `{ORIGINALS}` is gone: restore it from your saved copy"
                 )
-        stage = stage or ("plain" if self._store.has_open_cluster() else "require")
+        if not stage:
+            self._store.check_has_no_data()
+            stage = "require"
         files = after_running({"stage": stage}, ["quorate", "auth", "new-root-key", "root.key"])
         # Regions begin with the same key, so that each can restore what another has backed up.
         master_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]

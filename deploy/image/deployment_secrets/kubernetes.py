@@ -78,17 +78,14 @@ class KubernetesSecrets:
             with suppress(Refused):  # the pod may have ended
                 self._call("PATCH", f"pods/{pod['metadata']['name']}", change)
 
-    def has_open_cluster(self) -> bool:
-        """Return whether a storage node of earlier manifests exists.
+    def check_has_no_data(self) -> None:
+        """Check that no cluster has run here.
 
         Raises:
-            Refused: A storage node has started with secrets, or only older claims exist. Those may as well be left
-                from a first attempt that never started, and a guess would then found an open cluster.
+            Refused: A storage node has started, or older claims exist. Those may as well be left from a first
+                attempt that never started, and a guess would then found an open cluster.
         """
         pods = self._call("GET", f"pods?{STORAGE_NODES}")["items"]
-        for pod in pods:
-            if all(volume["name"] != "process-secrets" for volume in pod["spec"]["volumes"]):
-                return True
         if any(pod["status"]["phase"] != "Pending" for pod in pods):
             raise Refused(
                 "the cluster's secrets are gone: create the Secret quorate-authority from your saved copy"
@@ -101,4 +98,3 @@ class KubernetesSecrets:
                 "they hold an open cluster, or `quorate-secrets create require` if they are empty. If the cluster "
                 "had secrets, restore the Secret quorate-authority"
             )
-        return False

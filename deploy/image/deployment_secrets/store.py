@@ -19,8 +19,8 @@ class Store(Protocol):
     def write(self, bundle: str, files: Files) -> None:
         """Write the files of a bundle that was read before. Each file changes atomically."""
 
-    def has_open_cluster(self) -> bool:
-        """Return whether a cluster runs here that has never had secrets; False if there is no cluster.
+    def check_has_no_data(self) -> None:
+        """Check that no cluster has run here.
 
         Raises:
             Refused: There is data, which may as well have lost its secrets. New ones would lock it out, or open it.

@@ -38,11 +38,10 @@ class Volumes:
         finally:
             os.close(descriptor)
 
-    def has_open_cluster(self) -> bool:
-        """Return False, or raise `Refused` if a disk is in use: no new cluster starts before its secrets exist."""
+    def check_has_no_data(self) -> None:
+        """Raise `Refused` if a disk is in use: no new cluster starts before its secrets exist."""
         if any((disk / "node.json").exists() for disk in self._disks.iterdir()):
             raise Refused(
                 "there is data, but no secrets. Give your saved copy to `quorate-secrets load`. "
                 "Only if the cluster has always been open, run `quorate-secrets create plain`"
             )
-        return False

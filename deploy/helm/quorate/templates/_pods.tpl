@@ -22,7 +22,7 @@
 {{/* Fails if deleting the namespace would leave no backups, unless the values say `none`. */}}
 {{- define "quorate.checkBackupStore" -}}
 {{- $s3 := .Values.s3 }}
-{{- if not (or $s3.backupStore .Values.earlierManifests) }}
+{{- if not $s3.backupStore }}
 {{- fail "s3.backupStore is required: set it to s3://BUCKET/PREFIX (the value of QUORATE_BACKUP_STORE, if your Secret quorate-s3 has one), or to none for a cluster without backups" }}
 {{- end }}
 {{- $inNamespace := printf "^https?://([a-z0-9-]+|[a-z0-9-]+[.]%s|[a-z0-9.-]+[.]%[1]s[.]svc([.][a-z0-9.-]*)?)(:[0-9]+)?(/|$)" .Release.Namespace }}

@@ -16,10 +16,6 @@ metadata:
 data:
   # For `quorate status` and other commands, in any pod.
   QUORATE_ADMIN: admin.{{ $domain }}:50051
-  {{- if .Values.earlierManifests }}
-  # Only for pods of earlier manifests, which read this map again if they restart. Present pods override it.
-  QUORATE_INSECURE: "true"
-  {{- end }}
   QUORATE_INITIAL_CLUSTER: >-
     {{ join "," $members }}
 ---
@@ -30,10 +26,6 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
 data:
   QUORATE_ADMIN: admin.{{ $domain }}:50051
-  {{- if .Values.earlierManifests }}
-  # Only for pods of earlier manifests, which read this map again if they restart. Present pods override it.
-  QUORATE_INSECURE: "true"
-  {{- end }}
   QUORATE_CATALOG: >-
     {{ join "," $addresses }}
   QUORATE_REGION: {{ include "quorate.isShare" . | empty | ternary .Values.region "stretch" | quote }}

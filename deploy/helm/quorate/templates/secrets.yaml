@@ -28,7 +28,7 @@ rules:
     resourceNames: [quorate-authority, quorate-storagenode, quorate-router, quorate-admin, quorate-endpoint, quorate-operator]
   # An annotation makes a kubelet hand a pod its changed Secret at once.
   - {apiGroups: [""], resources: [pods], verbs: [patch]}
-  # These tell a new cluster from one that earlier manifests have founded.
+  # These tell a new cluster from one that has data, but no secrets.
   - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
   - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [secrets], verbs: [get]}
 ---

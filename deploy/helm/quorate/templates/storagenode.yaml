@@ -53,7 +53,7 @@ spec:
   serviceName: storage
   replicas: {{ mul $zone.storageNodes $perHost }}
   podManagementPolicy: Parallel
-  updateStrategy: {type: OnDelete{{ if $.Values.earlierManifests }}, rollingUpdate: null{{ end }}}
+  updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{ $labels }}
