@@ -15,7 +15,7 @@ ASKING_S: Final = 60.0
 
 
 def fetch_with_keys(admin: AdminTarget, wait_s: float = WAIT_S) -> admin_pb2.EncryptionState:
-    """Return the state of encryption with the account of keys, which an admin of release 0.8.0 leaves empty."""
+    """Return the state of encryption with the account of keys."""
     request = admin_pb2.DescribeEncryptionRequest(lists_keys=True, wait_s=wait_s)
     state: admin_pb2.EncryptionState = ask_admin(
         admin, lambda stub: stub.DescribeEncryption(request, timeout=wait_s + ASKING_S)

@@ -61,6 +61,6 @@ def replace_item(
         else:
             return True
         pauses.wait(
-            f"{endpoint.url} cannot compare whole items: every router and storage node must run Quorate 0.11.0"
-            f" or later, and proxies must pass on the header {DIGEST_HEADER}"
+            f"{endpoint.url} cannot compare whole items: it must be Quorate,"
+            f" and proxies must pass on the header {DIGEST_HEADER}"
         )

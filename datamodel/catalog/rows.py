@@ -27,7 +27,8 @@ Rows are only ever written with conditions, most of them on `version`, which eve
 row, makes the next one with `version + 1` and puts it under `UNCHANGED` (or `ABSENT` for a new row). Readers
 ignore attributes and kinds of row that they do not know, so that two releases can share a catalog; who writes a row
 anew drops what it does not know of it. A row that may not be read, or written, without what a newer release has put
-into it has a `format` above `FORMAT` (a number; 1 where there is none): older releases leave it alone.
+into it has a `format` above `FORMAT` (a number; 1 where there is none): a release that knows no such format
+leaves it alone.
 """
 
 from base64 import b64decode, b64encode
@@ -175,7 +176,7 @@ class NodeRow:
     other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
     `can_convert`: it knows fences, and copies between clusters. `can_repair`: it pulls and serves repairs of global
     tables. `keeps_deletions`: it remembers those of a global table without other replicas. Only the node itself
-    writes its row, so older admins cannot drop these.
+    writes its row, so no admin can drop these.
     """
 
     node_id: str
@@ -418,7 +419,7 @@ def _stream_attributes(row: StreamRow) -> Item:
     if row.tags:
         item["tags"] = _scalars(dict(row.tags))
     if row.is_remote:
-        item["format"] = number(3)  # older releases would look for its shards in the wrong cluster
+        item["format"] = number(3)  # its shards are in another cluster
         item["stretch_label"] = text(row.stretch_label)
         item["stretch_table_id"] = number(row.stretch_table_id)
     if row.successor:

@@ -86,7 +86,7 @@ def table_attributes(row: TableDescription) -> Item:
         indexes = [{"M": _global_index(index)} for index in row.global_indexes]
         item["global_indexes"] = {"L": indexes}
     if row.vector_indexes:
-        item["format"] = number(2)  # older releases would take them for global secondary indexes
+        item["format"] = number(2)  # they are stored among the global secondary indexes
     if row.next_index_number != 1:
         item["next_index_number"] = number(row.next_index_number)
     if row.stream is not None:
@@ -128,8 +128,8 @@ def table_attributes(row: TableDescription) -> Item:
     if row.is_fenced:
         item["is_fenced"] = {"BOOL": True}
     if row.strong is not None or row.is_fenced or row.former_global_ids:
-        # Older releases would look for its items in the wrong cluster. They would also drop the former ids, and
-        # without those a table that has just become regional looks like one whose catalog has gone back.
+        # Its items may be in another cluster. And no writer may drop the former ids, because without those
+        # a table that has just become regional looks like one whose catalog has gone back.
         item["format"] = number(3)
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)

@@ -4,8 +4,7 @@ No expression of DynamoDB can say "and it has no other attribute", and none has 
 So a PutItem or DeleteItem may name the digest of the whole item in the header `DIGEST_HEADER`, beside the
 ConditionExpression `NEVER`. The router then sends `DIGEST_TEXT` to the leader in place of that expression.
 
-Whoever does not know this form refuses the write: an older router or AWS evaluates `NEVER`, and an older storage
-node takes `DIGEST_TEXT` for a syntax error.
+Whoever does not know this form refuses the write: AWS evaluates `NEVER`.
 """
 
 from hashlib import sha256

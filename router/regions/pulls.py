@@ -39,8 +39,8 @@ async def answer_pull(
     """
     if table.awaits_copy:
         raise NotReadable(NOT_WHOLE)
-    if repair_rule(table) is None:  # an older node would close the link
-        raise NotReadable("the source's region runs an older release")
+    if repair_rule(table) is None:
+        raise NotReadable("the source's region has yet to migrate the table")
     keys = TableKeys(table.table_id)
     _complete_ranges(request, keys)
     bytes_max = min(request.bytes_max, BYTES_MAX)

@@ -28,8 +28,8 @@ _decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
 def statement_digests(text: str, parameters: Sequence[AttributeValue]) -> list[str]:
     """Return the digests that tie a NextToken to its statement. New tokens have the first.
 
-    It ignores the order of a map's members, which gRPC and some SDKs do not keep. Tokens of releases up to 0.12.1
-    have the second.
+    It ignores the order of a map's members, which gRPC and some SDKs do not keep. A token that a client has kept
+    may have the second, which depends on it.
     """
     head = text.encode("utf-8", "surrogatepass") + b"\x00"
     texts = (

@@ -156,7 +156,7 @@ async def follow(
         if start not in STARTS:
             raise ValidationError(f"start must be one of {', '.join(STARTS)}")
         stream = await find_stream(arn, caller, services.now() + READ_TIMEOUT_S)
-        # Routers up to 0.12.1 gave an empty position for a shard that ended without records.
+        # A client may have kept an empty position for a shard that ended without records.
         after = {name: number for name, number in after.items() if number}
         keys = None if watched is None else _partition_keys(stream, watched)
         positions = Positions(after)

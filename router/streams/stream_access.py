@@ -216,7 +216,7 @@ def _shards_in(
     shards = []
     for (group, first), shard in found.items():
         place = shard.parent_group, shard.parent_first
-        # An older storage node does not note the parent's time in the child.
+        # A stored shard may lack its parent's time.
         parent_ms = found[place].opened_ms if place in found else shard.parent_opened_ms
         parent = shard_id(*place, parent_ms, settings) if shard.parent_group else None
         name, feed = shard_id(group, first, shard.opened_ms, settings), feeds[group]

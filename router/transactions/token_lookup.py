@@ -60,7 +60,7 @@ def recent_conversion_ms(services: Services, entries: Iterable[TableEntry]) -> i
 class TokenLookup:
     """One lookup of a token. It asks homes first, and then anchors.
 
-    An anchor knows the tokens that older routers have not brought to their homes. It also knows whether all parts
+    An anchor knows the tokens that were stored before tokens had homes. It also knows whether all parts
     of the transaction are done, and only then may the client hear of a success.
     """
 

@@ -31,10 +31,10 @@ from proto.wire.archive_messages import Archived, Watermark
 
 FORMAT_VERSION: Final = 1
 UNDO_VERSION: Final = 3
-"""The version of a manifest whose plan undoes changes. An older release would restore its later base copies."""
+"""The version of a manifest whose plan undoes changes."""
 COMPRESSION_LEVEL: Final = 3
 SENTINEL_SUFFIX: Final = "-s"
-"""Suffix of the name of a window that has a sentinel. Admins of release 0.4.0 and older write none."""
+"""Suffix of the name of a window that has a sentinel."""
 
 _MAGIC: Final = b"QRA"
 ENCRYPTED_HEAD: Final = _MAGIC + b"\x02"
@@ -79,7 +79,7 @@ class _Stored(msgspec.Struct, array_like=True, gc=False, frozen=True):
 class Segment(_Stored, frozen=True):
     """The changes of a partition at the positions that follow `after`, without a gap.
 
-    `group` is that partition, or 0 in segments of release 0.4.0 and older. The parts of a transaction have one
+    `group` is that partition, or 0 if the segment does not say. The parts of a transaction have one
     time, so segments of two partitions can agree in all that their names say.
 
     `undo` has the body before a change (None: there was no item), by the change's place in `changes`. Only changes
@@ -87,7 +87,7 @@ class Segment(_Stored, frozen=True):
 
     `foreign` has the changes that came from other regions, by their places: a time no earlier than the version's
     stamp, and the region that wrote it, or an empty name. Each of `watermarks` held before the change at its place.
-    Releases up to 1.0.0rc1 write neither, which proves nothing about other regions (`dating.py`).
+    The previous release writes neither, which proves nothing about other regions (`dating.py`).
     """
 
     after: int
@@ -107,7 +107,7 @@ class Part(_Stored, frozen=True):
 class PartEntry(_Stored, frozen=True):
     """Metadata of a part: its key, its first and last item, and the number and size of its items.
 
-    `digest` is the part's `part_digest`. It is empty in base copies of release 0.4.0 and older.
+    `digest` is the part's `part_digest`. If it is empty, it is not checked.
     """
 
     key: str
@@ -121,7 +121,7 @@ class PartEntry(_Stored, frozen=True):
 class Base(_Stored, frozen=True):
     """All items in [start, end), as they were when a partition's feed stood at the position in the name.
 
-    `key` is the object's own key. It is empty in base copies of release 0.4.0 and older.
+    `key` is the object's own key. If it is empty, it is not checked.
 
     A copy whose snapshot has expired is made of several of these, with consecutive ranges. Each but the first has
     the key of the one before it as `previous`.

@@ -14,7 +14,7 @@ from datamodel.catalog.backups.rows import Window
 from runtime.archive.formats import Progress
 
 PROGRESS_AGE_US_MAX: Final = 3_600_000_000
-"""An idle table's progress is written again when it is this old, for the sweeper and for older releases."""
+"""An idle table's progress is written again when it is this old, for the sweeper."""
 
 
 def positions_of(progress: Progress) -> str:

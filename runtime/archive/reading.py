@@ -206,7 +206,7 @@ class PlanReader:
             key, _, time_us = segment.changes[place]
             if time_us > self._plan.at_us:
                 if place not in segment.undo:
-                    raise Damaged(f"{of.key} lacks the old items, which older releases do not keep")
+                    raise Damaged(f"{of.key} lacks the old items")
                 undone.append((key, segment.undo[place], time_us))
         return undone
 

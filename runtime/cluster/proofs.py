@@ -61,7 +61,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
     replies = [each for each in answers if isinstance(each, StatsReply)]
     reports = [each.repair for each in replies if each.repair is not None]
     silent = len(answers) - len(replies)
-    if not silent and len(reports) == len(replies):  # older nodes do not tell their ranges
+    if not silent and len(reports) == len(replies):  # only a migrated table tells its ranges
         silent = _gaps(reports, table.table_id)
     is_covered = not silent and len(reports) == len(answers)
     proof = Proof(

@@ -9,7 +9,7 @@ the public half, which stands in every header. It is believed only in these fold
 - In a cluster that does not encrypt, another cluster's folder in which no manifest is encrypted.
 
 A part of a base copy under a table key is also believed in any other cluster's folder, if the copy's list of parts
-has its digest. The list is under a master key, and the reader compares. Releases up to 1.0.0rc1 signed no part.
+has its digest. The list is under a master key, and the reader compares. The previous release signs no part.
 """
 
 import asyncio

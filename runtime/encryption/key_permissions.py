@@ -4,9 +4,8 @@ On AWS, DynamoDB decrypts a table's key in the name of each caller. Here storage
 callers, so routers and admins evaluate the policies that KMS would evaluate. They use their copy of the catalog,
 and call no key service.
 
-Releases up to 0.8.0 asked for no such permission, and an upgrade must lock nobody out. So a cluster that had
-tables with customers' keys by then only reports a missing permission, until its operator gives
-`--key-permissions enforce`.
+An upgrade must lock nobody out. So a cluster that has tables with customers' keys, but no `KeyPermissionsRow`, only
+reports a missing permission, until its operator gives `--key-permissions enforce`.
 """
 
 from contextlib import suppress

@@ -137,7 +137,7 @@ def retire_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> P
 def parse_master_keys(text: str, source: str) -> list[str]:
     """Return the master keys in a text, which white space separates. Raises `BadKey`, naming `source`.
 
-    Releases up to 1.0.0rc1 appended in place, so a power cut could leave zero bytes, which they took for the newest
+    The previous release appended in place, so a power cut could leave zero bytes, which it took for the newest
     key. Nothing may be encrypted under those. Before a sound key they still open what was, until they are retired.
     """
     keys = _split_keys(text, source)

@@ -1,7 +1,7 @@
 """Keeps gRPC calls to storage nodes inside their cluster, as the first message of a link does for links.
 
 An address can lead to another cluster: the catalog of a copy names the nodes of its original. So each call names
-its cluster, and a node of another one refuses it. A call that names none is served: older releases name none.
+its cluster, and a node of another one refuses it. A call that names none, as of `quorate recover`, is served.
 
 A node can also have been restored from a copy, which an admin may not have noticed yet. So its orders name the
 node's run, the random id of its process. A node refuses an order for another run, and names its own. The admin

@@ -36,7 +36,7 @@ class Invoke(Struct, tag=True):
     """Call a function, and answer with `Reply.payload`.
 
     Attributes:
-        function: Its name, with `:NUMBER` for a published version, which an admin up to 0.8.0 does not find.
+        function: Its name, with `:NUMBER` for a published version.
         qualifier: The version or alias that the caller has named; empty for none.
     """
 

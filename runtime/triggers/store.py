@@ -58,8 +58,8 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
         window: The open tumbling window.
         delivered: How many records have arrived.
         given_up: How many records were given up.
-        opened_ms: When the shard was opened; 0 if that is not known. Release 0.8.0 ignores and drops it.
-        filtered: How many records a filter has dropped. Releases up to 1.0.0rc1 drop this field and the next ones.
+        opened_ms: When the shard was opened; 0 if that is not known.
+        filtered: How many records a filter has dropped. The previous release drops this and the next fields.
         read: The position up to which the feed was read, if that is beyond `position`; else 0.
         pending: How many records between the two are in none of the counts.
         recoveries: The shard's, for its sequence numbers.

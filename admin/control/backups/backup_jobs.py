@@ -80,7 +80,7 @@ class BackupJobs:
             return None
         table = await self._catalog.fetch_table(row.table_name)
         if table is None or table.table_id != row.table_id:
-            # Only an admin of an older release deletes a table without waiting for its backups.
+            # A deletion waits for backups, but a stored job may have outlived its table.
             await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
             return None
         if self._is_hopeless(row):

@@ -335,7 +335,7 @@ class ArchiveReconciler(Reconciler):
             if is_at_home(folder, self._client.cluster_id):
                 return table
             return await self._open_window(table, "the cluster has a new identity")
-        # An older release drops the folder when it writes the table's row, and the partitions stop recording.
+        # While the table's row lacks the folder, its partitions do not record.
         is_gap = row is not None and _has_times(row) and not row.trouble
         return await self._open_window(table, "its partitions stopped recording" if is_gap else "")
 

@@ -75,8 +75,8 @@ class FunctionPlanner:
         ]
         counters = self._view.rows(VersionCounter)
         return PlannedServices(
-            functions=tuple(each for each in planned if not each.row.needs_new_admin),
-            newer_functions=tuple(each for each in planned if each.row.needs_new_admin),
+            functions=tuple(each for each in planned if not each.row.has_layers_or_bootstrap),
+            newer_functions=tuple(each for each in planned if each.row.has_layers_or_bootstrap),
             versions=tuple(self._versions),
             aliases=tuple(self._aliases),
             layers=tuple(layers),

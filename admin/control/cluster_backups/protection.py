@@ -52,7 +52,7 @@ async def check_protection(
 
 
 async def _is_encrypted(context: BackupContext, origin: Origin, plan: RestorePlan) -> bool:
-    """Whether the objects themselves say so. An older release may have left no copy of its catalog."""
+    """Whether the objects themselves say so. The store may have no copy of the catalog."""
     store = context.store
     assert isinstance(store, EncryptedStore), "admins reach the store through their keys"
     for planned in (each for each in plan.tables if not each.is_replica):

@@ -32,7 +32,7 @@ from runtime.encryption.objects import KeyMissing
 from runtime.objects.store import NoSuchObject, ObjectStore
 
 COPY_VERSION: Final = 2
-"""The version of `CatalogCopy`. Releases up to 0.8.0 wrote version 1, and read a later one as if it were that."""
+"""The version of `CatalogCopy`. Version 1 is read too."""
 NOT_IN_VERSION_1: Final = Omission(
     "functions, triggers, DAX clusters, dashboards and Contributor Insights",
     "",

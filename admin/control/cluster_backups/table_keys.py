@@ -136,7 +136,7 @@ async def restored_key(planned: PlannedTable, table_keys: TableKeys) -> Encrypti
     """Return the KMS key of a planned table. Raises `Refused` if that cannot be used."""
     if (key := table_of_text(planned.source).kms_key) is None:
         return None
-    # A plan of release 0.8.0 may name a key that was not restored.
+    # A stored plan may name a key that was not restored.
     reference = (
         MANAGED_ALIAS if _is_left_behind(key, table_keys.directory().keys) else key.reference
     )

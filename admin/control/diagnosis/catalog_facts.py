@@ -54,7 +54,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         is_stretch_cluster: Whether this cluster is the stretch cluster.
         stretch_regions: The regions of the stretch cluster that this one is or uses; none without one.
         stretch_troubles: What is wrong with that cluster, or with strong tables.
-        usages: How much of each cluster-wide limit is used; none from an admin of an older release.
+        usages: How much of each cluster-wide limit is used.
     """
 
     is_healthy: bool = False

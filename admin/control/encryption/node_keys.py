@@ -13,7 +13,7 @@ from proto.wire.key_messages import KeyReport
 async def why_key_is_lacking(nodes: StorageNodes, disks: Iterable[NodeRow], key_id: str) -> str:
     """Name the running nodes that say that they lack a master key; empty if there are none.
 
-    A node that is down does not count: it looks for the key when it starts. Nor does one of release 0.8.0.
+    A node that is down does not count: it looks for the key when it starts.
     """
 
     async def name_if_lacking(node: NodeRow) -> str:

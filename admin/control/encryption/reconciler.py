@@ -441,8 +441,8 @@ class EncryptionReconciler(Reconciler):
             await self._catalog.write([update(row)])
         if table.description is None:
             return
-        # The table's row lacks `encryption` if a process of an older release has rewritten it, or if `quorate
-        # recover` has set it back. The table keys then say which KMS key it has.
+        # The table's row may lack `encryption`, as when `quorate recover` has set it back. The table keys then say
+        # which KMS key it has.
         before = table.encryption or Encryption(row.keys[-1].kms_key if row else None)
         # `is_settled` alone may be left from the previous key, if step 2 has not happened yet.
         is_done = row is not None and row.is_settled and is_wrapped_by(row, before.key)
@@ -534,8 +534,8 @@ class EncryptionReconciler(Reconciler):
         # The last sweep had to skip objects under master keys that the admin lacked. If it has been given one of
         # those since, another sweep is due.
         is_swept = row.store_key_id == master_key_id and given.isdisjoint(row.lacking_key_ids)
-        # Release 0.8.0 set `store_key_id` without proof and never set `refuses_plain`, so its result is checked
-        # by one more sweep. Another one signs what the releases up to 1.0.0rc1 have written under table keys.
+        # Without `refuses_plain`, `store_key_id` proves nothing, so one more sweep checks it. Another one signs
+        # what lies unsigned under table keys, as the previous release writes it.
         is_guarded = row.refuses_plain and row.refuses_unsigned == all_sign
         if is_swept and (is_guarded or not has_store):
             return row

@@ -47,7 +47,7 @@ class Space:
 
     Attributes:
         free_bytes: None if it is not known, as for a node in memory. Such a node takes anything.
-        reserve_bytes: What the node keeps free. Nodes of older releases do not say, which counts as 0.
+        reserve_bytes: What the node keeps free.
         refused: The groups whose snapshots the node has found too large. A partition's size leaves out its local
             indexes and its stream, so only the receiver can tell.
     """

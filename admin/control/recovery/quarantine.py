@@ -48,7 +48,7 @@ class Releases:
     async def release(self, job: JobRow) -> None:
         """Lift a table's fence when it has all that it waits for.
 
-        An older release drops the quarantine when it writes the row. The partitions then need new rules too.
+        If the row has lost its quarantine, the partitions still need new rules.
         """
         table = await self._catalog.fetch_table(job.table_name)
         if table is None or table.table_id != job.table_id or table.status == "DELETING":

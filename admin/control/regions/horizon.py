@@ -73,7 +73,8 @@ def next_horizon_us(present_us: int, own: Proof, complete_us: int, retention_us:
     step_us = max(retention_us // STEPS_PER_RETENTION, MARGIN_US // 2)
     if not 0 < own.oldest_deletion_us <= due_us or due_us < present_us + step_us:
         due_us = 0
-    # Older releases forgot without a horizon. It must cover that at once, or an old copy could bring items back.
+    # Data from before the migration has forgotten deletions without a horizon. It must cover that at once, or an
+    # old copy could bring items back.
     # The horizon is stored in milliseconds, so this is rounded up.
     forgotten_us = -(-own.forgotten_us // 1000) * 1000
     if own.is_forgotten_unknown and not present_us:

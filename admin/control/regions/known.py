@@ -137,7 +137,7 @@ class RegionReconciler(Reconciler):
             return
         known = await self._catalog.fetch(SettingRow, REGIONS)
         values: Mapping[str, str | int] = {} if known is None else known.values
-        # An earlier release stored only the admins' flag.
+        # Without `REGIONS_AT_START`, the setting has only the admins' flag.
         following = merged(values, values if before is None else before.values, self._endpoints)
         await self._catalog.write(
             [

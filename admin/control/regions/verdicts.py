@@ -196,7 +196,7 @@ class _Evidence:
     def _doubts(self, region: str) -> Iterator[str]:
         """Yield the reasons why a member may hold writes for which neither a repair nor its backlog accounts."""
         if not self.members[region].can_repair:
-            yield f"{region} has yet to migrate the table from release 0.x"
+            yield f"{region} has yet to migrate the table"
         if lock_in(self._replication, region):
             yield f"the replica in {region} is locked"
         proof = self._answers.get(region, f"{region} was not asked")

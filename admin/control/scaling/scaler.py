@@ -6,7 +6,7 @@ and the record of the activity, so that it is done once, whoever acts. What a po
 consumption, is forgotten when another admin takes over; it then takes as many minutes anew.
 
 A policy acts when an alarm triggers it (`follow_alarm`). The minutes that this reconciler measures stand in where
-the alarms see too little: without history, or beside routers of an older release.
+the alarms see too little, as without history.
 
 Targets outlive their tables, as on AWS, but not by more than a day.
 """

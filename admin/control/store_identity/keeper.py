@@ -132,7 +132,7 @@ class StoreKeeper(Reconciler):
                     return
                 if not self._is_free(noted):
                     raise wrong_store(self.place, noted.marker)
-            # Only the oldest counts: an earlier release may have written newer ones into an empty mount point.
+            # Only the oldest counts: without a marker, newer ones may have been written into an empty mount point.
             for mark in self._own_landmarks()[:1]:
                 if not await is_shown(self.unguarded, mark):
                     raise wrong_store(self.place, mark.name)

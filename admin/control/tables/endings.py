@@ -114,7 +114,6 @@ class Endings:
             return silent
         try:
             if fence_version:
-                # Nodes before 0.12.0 know only `is_closing`.
                 rules = TableRules(fence_version, [], is_closing=True, fence=HIDDEN)
                 await self._nodes.configure_group(leader, row.group, encode_rules(rules))
             report = await self._nodes.report_transactions(leader, row.group)

@@ -1,6 +1,5 @@
 """Removes the resource policies of tables and streams that are gone.
 
-This is a reconciler and not a step of DeleteTable, because an admin of an older release may have deleted the table.
 A row that waits to be removed has no effect: no other table gets its table id.
 """
 

@@ -332,8 +332,6 @@ def check_strong_tables(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]
 @_needs_catalog
 def check_limits(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
     """No cluster-wide limit is nearly reached."""
-    if not facts.usages:
-        yield Unchecked("", "the admin's release does not measure limits")
     for each in facts.usages:
         if each.is_near:
             text = f"the limit `{each.limit}` is {each.allowed}, and {each.used} are used"

@@ -34,7 +34,7 @@ def restore_job(row: RestoreRow) -> JobRow:
 def why_no_archives(nodes: Iterable[NodeRow]) -> str:
     """Why the cluster with these current storage nodes cannot archive tables; empty if it can.
 
-    A node of an older release would not record changes while it leads, and nobody would notice the gap.
+    A node without the store would not record changes while it leads, and nobody would notice the gap.
     """
     names = ", ".join(node.name for node in nodes if not node.can_archive)
-    return names and f"storage nodes without --backup-store, or of an older release: {names}"
+    return names and f"storage nodes without --backup-store: {names}"

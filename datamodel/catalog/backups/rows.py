@@ -31,7 +31,7 @@ class Window:
         earliest_us: The first moment that can be restored; 0 while a partition still lacks its first base copy.
         latest_us: The last moment that can be restored; 0 while `earliest_us` is.
         positions: A hash of the partitions' feed positions at `latest_us`. While they stay the same, the store's
-            progress holds up to `latest_us` without being written again. Empty if an older release wrote the row.
+            progress holds up to `latest_us` without being written again. Empty if they are not known.
     """
 
     folder: str

@@ -1,8 +1,7 @@
 """Disassociation: a replica leaves its global table, and stays as a regional table with all its items. Pure.
 
 A replica is protected from it until a request of its own switches that off. The switch is the shared setting
-`unprotected@<region>`, which older releases keep and pass on unread. Its value is the table's TableId, so a later
-replica in that region is protected again.
+`unprotected@<region>`. Its value is the table's TableId, so a later replica in that region is protected again.
 
 Source of the rules: the developer guide, "Disassociating a global table replica". No error text of the service is
 on record, so the texts are ours.

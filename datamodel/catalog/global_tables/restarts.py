@@ -45,7 +45,7 @@ def has_restarted(settings: Settings, nodes: Collection[NodeRow]) -> bool:
     if row is None:
         return False
     if len(row.values) > 1:
-        return True  # an older admin has listed tables there, and has not finished with them
+        return True  # it lists tables whose comparison has not ended
     starts = count_starts(nodes) - int(row.values[STARTS])
     return starts < 0 or 2 * starts >= max(len({node.name for node in nodes}), 1)
 

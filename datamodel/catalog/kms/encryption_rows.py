@@ -89,7 +89,7 @@ class EncryptionRow:
         lacking_key_ids: Older master keys that some objects need, and the acting admin lacks.
         troubles: Messages for operators about outages of key services, and changes of keys that are held up.
         refuses_plain: Whether a plain object in the cluster's folder of the store is damage. Only a sweep that
-            has met every backup sets it, whereas release 0.8.0 set `store_key_id` for an absent store too.
+            has met every backup sets it. Without it, `store_key_id` proves nothing.
         refuses_unsigned: The same for an object under a table key that no master key has signed. Only a sweep
             during which all storage nodes sign sets it.
     """

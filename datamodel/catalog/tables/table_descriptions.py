@@ -136,7 +136,7 @@ class TableDescription:
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
         converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
-        deleted_ms: When DeleteTable was accepted; None before that, or if an older release has written the row.
+        deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
     """
 
     name: str

@@ -35,7 +35,7 @@ class Code:
         uri: A URL, or the ARN of a function elsewhere; empty for a zip file.
         zip_id: Names the zip file in the table of triggers.
         size: The zip file's bytes.
-        unpacked_size: The bytes of its content; 0 if a release up to 0.8.0 has written the row.
+        unpacked_size: The bytes of its content; 0 if that is not known.
     """
 
     sha256: str
@@ -84,8 +84,8 @@ class FunctionRow:
         return [each for each in (self.code, *(layer.code for layer in self.layers)) if each.zip_id]
 
     @property
-    def needs_new_admin(self) -> bool:
-        """Whether an admin up to 0.8.0 would run it wrongly: without its layers, or a `bootstrap` with Node."""
+    def has_layers_or_bootstrap(self) -> bool:
+        """Whether it runs a zip file with layers or a `provided` runtime, which only version 2 can store."""
         is_provided = self.settings.get("Runtime", "").startswith("provided")
         return bool(self.code.zip_id and (self.layers or is_provided))
 
@@ -126,8 +126,8 @@ class _Trigger:
         id: A UUID.
         generation: Grows with each change that the trigger's admin must follow.
         transition: The state that clients see until it has done so, such as `Creating`.
-        checks_account: Whether its stream or queue must be of the account in its ARN. Release 0.8.0 went by the
-            name alone, so the ARNs that it has stored may name any account.
+        checks_account: Whether its stream or queue must be of the account in its ARN. If not, it is found by its
+            name alone.
     """
 
     id: str
@@ -146,8 +146,7 @@ class MappingRow(_Trigger):
     """An event source mapping from the stream with `label` to a function.
 
     Attributes:
-        function: The function's name, with `:NUMBER` or `:ALIAS` if it calls one of those. An admin up to 0.8.0
-            finds no function of such a name and waits, where it would otherwise call `$LATEST`.
+        function: The function's name, with `:NUMBER` or `:ALIAS` if it calls one of those.
         qualifier: `:$LATEST` if the request has said that, or else empty.
         conversions: How often it has moved on to the successor of its stream, because its table has become strong
             or regional.
@@ -199,7 +198,7 @@ class TriggerState:
         failures: Attempts that have failed.
         given_up: Records that will never arrive. That includes those which the stream has dropped, and which are
             reported only when the trigger reads on.
-        filtered: Records that a filter has dropped. Releases up to 1.0.0rc1 drop this field and the next two.
+        filtered: Records that a filter has dropped. The previous release drops this field and the next two.
         waiting: Records that are in none of the other counts.
         final_label: The label of a mapping's stream, once it has ended and its final positions are stored.
     """
@@ -263,16 +262,13 @@ def problem_of(row: TriggerRow, state: TriggerState | None, workers: Container[s
     return NO_ADMIN if is_abandoned else state.problem
 
 
-_FOR_NEW_ADMINS: Final = "2:"
+_VERSION_2: Final = "2:"
 
 
 def _as_stored(row: FunctionRow) -> FunctionRow:
-    """Return a function in the form that is safe beside releases up to 0.8.0.
+    """Return a function in its stored form (docs/understand/formats.md).
 
-    Their routers drop unknown fields when they rewrite the row, but keep unknown settings, so the id and the layers
-    are stored among those. Their admins must not run a function that they would run wrongly, because each failure
-    would use up a retry. So its zip file's id is stored with a prefix: they find no such file, and its mappings
-    wait.
+    The id and the layers lie among the settings, and the zip file's id has a prefix if it needs version 2.
     """
     settings, code = dict(row.settings), row.code
     if row.id:
@@ -281,8 +277,8 @@ def _as_stored(row: FunctionRow) -> FunctionRow:
         settings["Layers"] = [
             {"Arn": each.arn, "CodeSize": each.code.size, "Code": each.code} for each in row.layers
         ]
-    if row.needs_new_admin:
-        code = replace(code, zip_id=_FOR_NEW_ADMINS + code.zip_id)
+    if row.has_layers_or_bootstrap:
+        code = replace(code, zip_id=_VERSION_2 + code.zip_id)
     return replace(row, settings=settings, code=code, layers=(), id="")
 
 
@@ -293,7 +289,7 @@ def _from_stored(row: FunctionRow) -> FunctionRow:
     return replace(
         row,
         settings=settings,
-        code=replace(row.code, zip_id=row.code.zip_id.removeprefix(_FOR_NEW_ADMINS)),
+        code=replace(row.code, zip_id=row.code.zip_id.removeprefix(_VERSION_2)),
         layers=tuple(Layer(each["Arn"], convert(each["Code"], Code)) for each in layers),
         id=function_id,
     )

@@ -1,8 +1,7 @@
-"""The catalog's rows of published versions, aliases and layers. Releases up to 0.8.0 skip them.
+"""The catalog's rows of published versions, aliases and layers.
 
 Versions and aliases belong to a function's `id`, not to its name. So deleting the function's row ends them all at
-once, also when a router of an older release does it, and a new function of that name inherits none. The acting
-admin removes their rows afterwards.
+once, and a new function of that name inherits none. The acting admin removes their rows afterwards.
 """
 
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """Refuses the patterns that AWS refuses, by the rules of its matcher, github.com/aws/event-ruler.
 
-Only a pattern that a client adds is checked. Releases up to 0.8.0 accepted more, and `filters.py` goes on matching
-what they have stored.
+Only a pattern that a client adds is checked. A stored one may break these rules, and `filters.py` goes on
+matching it.
 """
 
 import re

@@ -42,7 +42,7 @@ async def ask_admin(services: Services, request: Request, further_s: float = 0.0
         raise ServiceUnavailableError(str(error)) from None
     except grpc.aio.AioRpcError as error:
         raise ServiceUnavailableError(
-            f"The admin process at {address} does not answer, or is of an older release ({error.code().name})."
+            f"The admin process at {address} does not answer ({error.code().name})."
         ) from None
     reply = msgpack.decode(answer, type=Reply)
     if reply.status != 200:

@@ -110,8 +110,8 @@ class LambdaCall:
     def _judged_arn(self, reference: Reference, row: FunctionRow | None) -> str:
         """Return the ARN by which policies judge a request: as on AWS, it has the request's qualifier.
 
-        Releases up to 0.8.0 judged `$LATEST` by the ARN without it. So that their policies go on working, both ARNs
-        count for it: an explicit deny of either refuses, and otherwise it is enough that one is allowed.
+        Stored policies may name `$LATEST` by the ARN without it. So that they go on working, both ARNs count for
+        it: an explicit deny of either refuses, and otherwise it is enough that one is allowed.
         """
         arn, plain = (self.account.arn("function", *each) for each in (reference, reference[:1]))
         has_policies = is_checked(self.caller) and self.caller.context.principal is not None

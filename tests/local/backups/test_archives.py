@@ -128,7 +128,7 @@ async def test_a_node_that_cannot_archive_ends_the_window():
             await catalog.write([update(node)])
 
         await register(False)
-        await passes_until(db, lambda: "older release: local" in archive_of(db).trouble)
+        await passes_until(db, lambda: "without --backup-store: local" in archive_of(db).trouble)
         await db.put("a")
         await register(True)
         await passes_until(db, lambda: not archive_of(db).trouble)

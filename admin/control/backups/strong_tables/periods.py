@@ -83,7 +83,7 @@ class RecoveryPeriods(Reconciler):
             await self._adopt(table, known.days)
             return
         wanted = RegionPeriod(self._region, table.uuid, 0 if own is None else own.period_days)
-        # An older release restores an archive with a period that is no region's. That must end too.
+        # A restored archive may have a period that is no region's. That must end too.
         if wanted == known or not (wanted.days or archive.periods or archive.period_days):
             return
         # A shorter period deletes objects, so the copy of the catalog is not trusted.

@@ -189,7 +189,7 @@ def store_troubles(view: CatalogView, evidence: Evidence) -> Iterator[str]:
     if evidence.store is None or not encryption_row(view).refuses_plain:
         return
     yield from _store_doubts(view, evidence)
-    # Until then, `PLAIN` may stand for the unsigned objects of an earlier release.
+    # Until then, `PLAIN` may stand for unsigned objects that the sweep has yet to sign.
     places = evidence.store.outer.items() if encryption_row(view).refuses_unsigned else ()
     if plain := some(
         place for place, keys in places if PLAIN in keys and home_in(place) == evidence.home

@@ -180,10 +180,6 @@ def test_a_process_that_takes_no_questions_passes_nothing():
     assert diagnosis.exit_code == 3
 
 
-def test_limits_are_unchecked_by_an_admin_that_does_not_measure_them():
-    assert states(judged(catalog(usages=()))) == {"limits": "unchecked"}
-
-
 def test_nothing_passes_without_facts():
     assert set(states(judge_cluster(Examination(reports=[]), Thresholds()))) == set(CHECKS)
     silent = Report(

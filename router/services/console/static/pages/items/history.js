@@ -88,7 +88,7 @@ async function putBack(table, key, newest, wanted) {
     if (error.code === "ConditionalCheckFailedException")
       error.message =
         newest.item && equal({ M: newest.item }, { M: error.body.Item ?? {} })
-          ? "The router did not compare the item. It is of an older release, or a proxy drops the header x-quorate-if-item. Nothing was written."
+          ? "The router did not compare the item. A proxy drops the header x-quorate-if-item. Nothing was written."
           : "Somebody has changed this item since its history was read. Nothing was written. Cancel, and refresh the history.";
     throw error;
   }
