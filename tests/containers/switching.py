@@ -1,4 +1,4 @@
-"""The steps of docs/run/from-0.x.md that switch security on, which are the same for compose and Kubernetes."""
+"""The steps of docs/run/migrations.md that switch security on, which are the same for compose and Kubernetes."""
 
 import subprocess
 import time

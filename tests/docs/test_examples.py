@@ -54,7 +54,7 @@ RUN_BY_OTHERS = {
 DEPLOYMENTS = {
     "docs/run/access/deployments.md",
     "docs/run/compose.md",
-    "docs/run/from-0.x.md",
+    "docs/run/migrations.md",
     "docs/run/in-containers-and-ci.md",
     "docs/run/install.md",
     "docs/run/kubernetes-features.md",

@@ -320,5 +320,5 @@ def test_the_command_of_the_manual_finds_bare_keys(cluster: LocalCluster, name):
     bare = {"pk": {"S": "bare"}}
     for item in (bare, {"pk": {"S": "whole"}, "v": {"N": "1"}}):
         client.put_item(TableName=name, Item=item)
-    command = re.search(r"aws dynamodb (scan .*)", (ROOT / "docs/run/from-0.x.md").read_text())[1]
+    command = re.search(r"aws dynamodb (scan .*)", (ROOT / "docs/run/migrations.md").read_text())[1]
     assert aws(cluster, *shlex.split(command.replace("orders", name))) == [bare]
