@@ -283,13 +283,8 @@ class StorageNode:
         )
 
     def _start_maintenance(self) -> None:
-        core, presence = self.core, self.core.presence
-        upkeep = Maintenance(
-            presence.use_stop_keys,
-            presence.use_blobs,
-            self._partition_ranges,
-            self._applying_groups,
-        )
+        core = self.core
+        upkeep = Maintenance(self._partition_ranges, self._applying_groups)
         for work in core.engine.maintenance(upkeep):
             core.spawn(work)
 

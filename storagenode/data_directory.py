@@ -9,7 +9,7 @@ watermarks.json   how far the peers' logs have been seen to reach, and the histo
 time.json    the cluster's time as last seen and as last trusted
 engine/      LevelDB, and the blob files in engine/blobs/
 log/         raft log segments
-snapshots/   files of and for older releases (`snapshots.staging_files`)
+snapshots/   empty or missing, once the directory is migrated (`migrations`)
 damaged      why the directory must not be used any more; it is set aside once the cluster can do without it
 reason       the same, in a directory that was set aside; a start ignores it
 failed       the error of the disk that ended the last process; the next start reads the files in question again
@@ -19,7 +19,7 @@ needs_release   the oldest release that can read all of this, if ours may not
 What a newer release has written is neither damaged nor ours to change: the node does not start on it. A release
 that is going to write anything here that older ones cannot read first writes its own name into `needs_release`, and
 the next version into `node.json`, which is checked before all else. `node.json` may have the name too, under
-`needs_release`. (Commit b06e3d6 takes a `node.json` with a member that it does not know for a damaged one.)
+`needs_release`.
 """
 
 import contextlib
@@ -41,25 +41,10 @@ from runtime.clocks.long_gaps import SEEN_TIME_VERSION, SeenTime
 
 log = logging.getLogger(__name__)
 
-IDENTITY_VERSION = 1
-SHARED_GROUPS_VERSION = 2
-"""Identity version of a disk whose log may have shared groups. The fields are those of version 1."""
-STOP_KEYS_VERSION = 3
-"""Identity version of a disk whose engine may also have stop keys (`engines.stop_keys`), with the same fields."""
-BLOBS_VERSION = 4
-"""Identity version of a disk whose engine may also have blob files (`engines.blobs`), with the same fields."""
+PLAIN_VERSION = 4
+"""Identity version of a disk that has no keys."""
 ENCRYPTED_VERSION = 5
 """Identity version of a disk that has the file `keys`, and may hold encrypted data, with the same fields."""
-REPAIRS_FORMAT = 6
-"""The `--data-format-max` from which a node takes part in repairs of global tables, and so may store deletions with
-their time. The partitions that do say so themselves (`log_entries.TIMED_VERSION`), and `node.json` does not."""
-OLDEST_RELEASES = {
-    SHARED_GROUPS_VERSION: "0.3.0",
-    STOP_KEYS_VERSION: "0.5.0",
-    BLOBS_VERSION: "0.7.0",
-    ENCRYPTED_VERSION: "0.8.0",
-}
-"""The oldest release that reads each version."""
 NEEDS_RELEASE = "needs_release"
 ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
@@ -99,7 +84,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             cluster that it belongs to.
     """
 
-    version: int = IDENTITY_VERSION
+    version: int = PLAIN_VERSION
     node_id: str
     name: str
     az: str
@@ -120,8 +105,6 @@ class Peer(msgspec.Struct, frozen=True):
 class LastStart(msgspec.Struct, frozen=True):
     """The node's last start, which distinguishes a disk from its copy (`joining.twins`).
 
-    Older releases leave the file as it is.
-
     Attributes:
         number: Counts the starts on this disk, from 1.
         address: The node's link address at that start.
@@ -134,7 +117,7 @@ class LastStart(msgspec.Struct, frozen=True):
 
 
 class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
-    """What shows that a disk went back in time (`joining.rollbacks`). Older releases leave the file as it is.
+    """What shows that a disk went back in time (`joining.rollbacks`).
 
     Attributes:
         version: The version of this format. A file of another version counts as missing.
@@ -164,7 +147,7 @@ class DataDirectory:
         self.engine = path / "engine"
         self.log = path / "log"
         self.snapshots = path / "snapshots"
-        durable.make_folder(self.snapshots)
+        durable.make_folder(path)
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o644)
         try:
             if not system.try_lock(self._lock):
@@ -211,7 +194,7 @@ class DataDirectory:
             )
             self.store_identity(identity)
             return identity
-        identity, has_checksum = _decode_identity(path)
+        identity = _decode_identity(path)
         if identity.name != name:
             raise ForeignDirectory(f"{path} is the disk of {identity.name}, not of {name}")
         if identity.cluster_id and identity.az not in ("", az):
@@ -220,7 +203,7 @@ class DataDirectory:
                 f"{path} is a disk of the zone {identity.az}, not of {az}. Start the node with"
                 f" --az {identity.az}, or decommission it and start one with an empty directory in {az}"
             )
-        if identity.az != az or not has_checksum:
+        if identity.az != az:
             identity = msgspec.structs.replace(identity, az=az)
             self.store_identity(identity)
         return identity
@@ -231,12 +214,10 @@ class DataDirectory:
         Raises:
             OSError, NewerRelease, DamagedDirectory: It cannot be read.
         """
-        return _decode_identity(self.path / "node.json")[0]
+        return _decode_identity(self.path / "node.json")
 
     def store_identity(self, identity: Identity) -> None:
         """Store the identity durably."""
-        if identity.version in OLDEST_RELEASES:
-            self._store(NEEDS_RELEASE, OLDEST_RELEASES[identity.version].encode())
         self._store_checksummed("node.json", identity)
 
     def load_peers(self) -> list[Peer]:
@@ -319,8 +300,7 @@ def _checksum(content: msgspec.Struct) -> int:
     return crc32(msgspec.json.encode(content))
 
 
-def _decode_identity(path: Path) -> tuple[Identity, bool]:
-    """The identity, and whether it has a checksum (releases before the first wrote none)."""
+def _decode_identity(path: Path) -> Identity:
     try:
         fields = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
         # First: a later version may have anything beside it.
@@ -336,9 +316,9 @@ def _decode_identity(path: Path) -> tuple[Identity, bool]:
     sums = (_checksum(identity), crc32(msgspec.json.encode(fields)))
     if added and len(known) == len(Identity.__struct_fields__) and checksum in sums:
         raise NewerRelease(f"node.json has a member {added[0]!r}")
-    if added or checksum not in (None, sums[0]):
+    if added or checksum != sums[0]:
         raise DamagedDirectory(f"{path}: the checksum is wrong")
-    return identity, checksum is not None
+    return identity
 
 
 def needed_release(path: Path) -> str:

@@ -77,6 +77,7 @@ from storagenode.engines.opening import OPEN_FILES_PER_MB, open_engine
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.joining.presence import Presence
 from storagenode.joining.twins import EXIT_IS_COPY, CopiedDisk
+from storagenode.migrations.steps import migrate_directory
 from storagenode.monitoring.loop_turns import LongestTurn
 from storagenode.repair.damage import Cause, judge
 from storagenode.repair.majorities import Majorities
@@ -340,7 +341,8 @@ def _platform(flags: argparse.Namespace) -> Platform:
 
 
 def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
-    """LevelDB and the log's files in a data directory."""
+    """LevelDB and the log's files in a data directory, which is migrated first."""
+    migrate_directory(directory)
 
     def replace(reason: str) -> NoReturn:
         note_damage(flags.data_dir, reason)
@@ -376,6 +378,7 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
         watermarks=directory,
         seen_time=directory,
         keys_set_aside=directory.keys_set_aside,
+        staging_folder=directory.snapshots,
         size_bytes=shutil.disk_usage(flags.data_dir).total,
         free_bytes=lambda: _free_bytes(flags.data_dir),
         open_read_threads=lambda: ThreadPools(

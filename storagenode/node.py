@@ -7,9 +7,8 @@ clock and opens no socket; `composition.py` gives it links.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from pathlib import Path
 
 import msgspec
 
@@ -48,7 +47,7 @@ from storagenode.engines.engine import (
 from storagenode.feed.consumers import Consumers
 from storagenode.groups import restarts
 from storagenode.groups.generations import FIRST_SHARED_GROUP
-from storagenode.groups.groups import Groups, Sharing
+from storagenode.groups.groups import Groups
 from storagenode.network.peers import Peers
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.context import BACKLOG_RECORDS_MAX, ReplicaContext
@@ -115,13 +114,13 @@ class Node:
         host: Host,
         peers: Peers,
         wall_micros: Callable[[], int],
-        snapshot_directory: Path | None,
+        migrate: Callable[[Mapping[GroupId, RecoveredGroup]], None],
         receiver: SnapshotReceiver,
         spawn: Callable[[Awaitable[None]], object],
         collection_size_max: int = ITEM_COLLECTION_SIZE_BYTES_MAX,
         lagging: LaggingView | None = None,
         backlog_max: int = BACKLOG_RECORDS_MAX,
-        sharing: Sharing | None = None,
+        cpu_seconds: Callable[[], float] = lambda: 0.0,
         read_threads: ReadThreads | None = None,
         cipher: DiskCipher = PLAIN,
         *,
@@ -138,13 +137,13 @@ class Node:
             host: The Raft host.
             peers: The other nodes.
             wall_micros: Wall clock, microseconds.
-            snapshot_directory: The folder of `staging_files`; None for a node that has no disk and no peers.
+            migrate: Gets the log's living replicas at the start, and brings the engine into today's form.
             receiver: Fetches snapshots.
             spawn: Runs a background task; its exceptions end the process.
             collection_size_max: Bytes that an item collection may have in a table with local indexes.
             lagging: What eventual reads see instead of the engine, if anything.
             backlog_max: Feed records that an index may be behind before writes to its table are refused.
-            sharing: What shared groups need of the process; None for the defaults.
+            cpu_seconds: Returns the CPU time that the node's loop has used.
             read_threads: Where reads wait for the disk; None for an engine in memory.
             cipher: The node's keys.
             vector_bytes_max: The memory that vector searches may keep.
@@ -169,6 +168,7 @@ class Node:
         self._host = host
         self._peers = peers
         self._spawn = spawn
+        self._migrate = migrate
         self.scans = ScanRunner(environment)
         self.disk_waits = DiskWaits(read_threads)
         self.groups = Groups(
@@ -179,7 +179,7 @@ class Node:
             host,
             peers,
             self.may_transfer,
-            sharing or Sharing(),
+            cpu_seconds,
         )
         groups = self.groups
         self.spare_ranges = SpareRanges(engine, self._holders, self.remove_data, spawn)
@@ -195,7 +195,6 @@ class Node:
             ),
             receiver,
             environment,
-            snapshot_directory,
             source=lambda group: groups.catching_up.source(groups.logs[group]),
             find_peer=peers.find,
             is_being_deleted=self._is_being_deleted,
@@ -244,7 +243,8 @@ class Node:
         recovered = [found for found in in_log if found.group_id < FIRST_SHARED_GROUP]
         self.groups.recover_shared(f for f in in_log if f.group_id >= FIRST_SHARED_GROUP)
         living = {f.group_id: f for f in recovered if not self.was_closed(f.group_id, f.replica_id)}
-        self.copies.recover(living, self._note_removal)
+        self._migrate(living)
+        self.copies.recover(living)
         self.spare_ranges.recover()
         for found in recovered:
             if found.group_id in living:
@@ -428,12 +428,9 @@ class Node:
 
     def remove_data(self, group: GroupId, start: bytes, end: bytes) -> None:
         """Delete a range that no replica has here, also after a restart."""
-        self._note_removal(group, start, end)
-        self._spawn(self._delete_data(group, start, end))
-
-    def _note_removal(self, group: GroupId, start: bytes, end: bytes) -> None:
         note = msgspec.msgpack.encode((start, end))
         self._engine.write([(group_key(REMOVING, group), note)], sync=True)
+        self._spawn(self._delete_data(group, start, end))
 
     def _is_led(self, group: int) -> bool:
         replica = self.replicas.get(GroupId(group))
@@ -520,7 +517,6 @@ class Node:
     def _forget(self, replica: Replica) -> None:
         group_id = replica.group_id
         self._remove(replica)
-        self.copies.forget(group_id)
         if group_id == CATALOG_GROUP:
             members = replica.configuration.members
             others = [m for m in members if m.replica_id != replica.replica_id]

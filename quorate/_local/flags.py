@@ -73,8 +73,6 @@ NOT_OFFERED: Final = frozenset(
         settings.DISK_RESERVE,
         settings.HELD_LOG_PERCENT,
         settings.KEEP_DAMAGED,
-        settings.NO_SHARED_GROUPS,
-        settings.DATA_FORMAT_MAX,
         settings.ENGINE_MEMORY_MB,
         settings.BLOBS_FROM_MB,
         settings.REPLACE_AFTER,

@@ -27,8 +27,6 @@ def _exit_damaged(_reason: str) -> NoReturn:
 
 
 class _NoDirectory:
-    snapshots = None
-
     def load_identity(self, name: str, az: str, random_suffix: str) -> Identity:
         return Identity(node_id=f"{name}.{random_suffix}", name=name, az=az)
 

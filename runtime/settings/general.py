@@ -262,22 +262,6 @@ RECOVERY_MODE = Setting(
     help="set by `quorate recover` on a stopped local cluster: with `recover` the node replicates but does "
     "no other work, and with `survey` it does not contact other nodes either",
 )
-NO_SHARED_GROUPS = Setting(
-    flag="--no-shared-groups",
-    of=(STORAGE,),
-    kind=switch,
-    default=False,
-    help="keep data in format 1, with a Raft group for each partition; no effect on a disk that has format 2",
-)
-DATA_FORMAT_MAX = Setting(
-    flag="--data-format-max",
-    of=(STORAGE,),
-    kind=whole_number(1, 6),
-    default=6,
-    unit="N",
-    help="the highest format to which the data directory may be upgraded; a lower one lets you go back to "
-    "an older release",
-)
 ENGINE_MEMORY_MB = Setting(
     flag="--engine-memory-mb",
     of=(STORAGE,),

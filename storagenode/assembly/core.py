@@ -4,6 +4,7 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from raft.group import NodeId
 from raft.held_log import HeldLog, Room
@@ -23,8 +24,8 @@ from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import Snapshot, data_range
 from storagenode.groups.generations import FIRST_SHARED_GROUP
-from storagenode.groups.groups import Sharing
 from storagenode.joining.presence import Presence
+from storagenode.migrations.steps import migrate_engine
 from storagenode.monitoring.metrics import MeasuredLog
 from storagenode.monitoring.tracing.taps import taps_of
 from storagenode.network.cluster_access import ClusterAccess
@@ -79,7 +80,6 @@ class Core:
             directory.load_identity(options.name, options.az, platform.random_bytes(4).hex()),
             supervisor.store_identity,
             host=options.host_name,
-            format_max=options.format_max,
             makes_spans=platform.tracer is not None,
             is_inspected=platform.on_inspect is not None,
         )
@@ -163,7 +163,7 @@ class Core:
             self.supervisor.store_keys(content)
             self.presence.use_encryption()
 
-        # In an older format, a key file is left by a crash, and was never used.
+        # In the plain format, a key file is left by a crash, and was never used.
         has_keys = self.presence.identity.version >= ENCRYPTED_VERSION
         content = (self.disk.directory.load_keys() or b"") if has_keys else None
         return DiskKeys(content, store, self.options.master_keys, self.platform.random_bytes)
@@ -187,17 +187,13 @@ class Core:
             self.host,
             self.peers,
             self.wall_micros,
-            self.disk.directory.snapshots,
+            partial(migrate_engine, self.engine, self.disk.staging_folder, self.spawn),
             self.receiver,
             self.spawn,
             self.options.item_collection_size_max,
             self._lagging,
             self.options.index_backlog_max,
-            Sharing(
-                presence.has_shared_groups,
-                presence.use_shared_groups,
-                self.platform.cpu_seconds,
-            ),
+            self.platform.cpu_seconds,
             self.disk.open_read_threads(),
             self.keys.cipher,
             vector_bytes_max=self.options.vector_memory_mb << 20,

@@ -17,10 +17,6 @@ from storagenode.joining.twins import StartBook
 class Directory(Protocol):
     """The part of `data_directory.DataDirectory` that the composition uses."""
 
-    @property
-    def snapshots(self) -> Path | None:
-        """Where snapshots are received; None for a node that has no disk and no peers."""
-
     def load_identity(self, name: str, az: str, random_suffix: str) -> Identity:
         """The identity of this disk; a fresh one for an empty disk."""
 
@@ -74,6 +70,7 @@ class Disk:
         open_held: Opens the held log's files, after the raft log; None for a disk that has no peers.
         open_read_threads: Makes the threads in which reads wait for the disk.
         keys_set_aside: Returns the node's damaged directories, each with the content of its key file.
+        staging_folder: Where a migration looks for staging files; None for a disk without files.
     """
 
     directory: Directory
@@ -90,3 +87,4 @@ class Disk:
     open_held: Callable[[], HeldStorage | None] = lambda: None
     open_read_threads: Callable[[], ReadThreads] = NoThreads
     keys_set_aside: Callable[[], list[tuple[Path, bytes | None]]] = list
+    staging_folder: Path | None = None

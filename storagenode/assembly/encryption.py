@@ -26,9 +26,8 @@ log = logging.getLogger(__name__)
 
 RENEW_AGAIN_S: Final = 10.0
 """The pause after a file of the held log could be neither rewritten nor given up."""
-POLL_S: Final = 0.2
-"""Seconds between looks whether an older release's snapshot files are gone. The removal of log segments is polled
-ten times as often."""
+POLL_S: Final = 0.02
+"""Seconds between looks whether retired segments of the log are gone."""
 
 
 class Encryption(Feature):
@@ -50,9 +49,7 @@ class Encryption(Feature):
             return
         elif is_empty:
             self._require_key_to_found()
-        if core.presence.can_encrypt and self._keys.begin(
-            is_empty=is_empty, in_use=belong.master_key_ids
-        ):
+        if self._keys.begin(is_empty=is_empty, in_use=belong.master_key_ids):
             self._conversion.wake.set()
             if is_empty:
                 extra = {"master_key_id": self._keys.file.master_key_id}
@@ -60,16 +57,11 @@ class Encryption(Feature):
 
     def _require_key_to_found(self) -> None:
         """End a node that would found a plain cluster, although nobody has asked for one."""
-        if not self._keys.given_ids():
-            step = "run `quorate auth new-master-key FILE` once, and give all processes --master-key-file FILE"
-        elif not self._core.presence.can_encrypt:
-            step = "start without --data-format-max and --no-shared-groups"
-        else:
+        if self._keys.given_ids():
             return
         log.critical(
-            "cannot start: the new cluster would store items in plain text: %s. For a plain cluster, pass "
-            "--encryption off",
-            step,
+            "cannot start: the new cluster would store items in plain text: run `quorate auth new-master-key FILE` "
+            "once, and give all processes --master-key-file FILE. For a plain cluster, pass --encryption off"
         )
         self._core.disk.exit(EXIT_CONFIGURATION)
 
@@ -79,29 +71,23 @@ class Encryption(Feature):
         Without any id, every master key will do. A disk that has a node key was checked when it was opened.
         """
         given = self._keys.given_ids()
-        if self._keys.file.generation:
+        if self._keys.file.generation or (
+            given and not (key_ids and set(given).isdisjoint(key_ids))
+        ):
             return
-        if not self._core.presence.can_encrypt:
-            reason = (
-                "the cluster encrypts, which needs data format 5. "
-                "Start this node without --data-format-max and --no-shared-groups"
-            )
-        elif not given or (key_ids and set(given).isdisjoint(key_ids)):
-            wanted = f"the master key {' or '.join(sorted(key_ids))}" if key_ids else "a master key"
-            reason = (
-                f"the cluster encrypts under {wanted}, and this node has {', '.join(given) or 'none'}. "
-                "Give it the other nodes' key with --master-key-file"
-            )
-        else:
-            return
-        log.critical("cannot start: %s", reason)
+        log.critical(
+            "cannot start: the cluster encrypts under %s, and this node has %s. "
+            "Give it the other nodes' key with --master-key-file",
+            f"the master key {' or '.join(sorted(key_ids))}" if key_ids else "a master key",
+            ", ".join(given) or "none",
+        )
         self._core.disk.exit(EXIT_CONFIGURATION)
 
     def master_key_id(self) -> str:
         """Return the id of the disk's master key or, until it has a cluster, of the key that it would use."""
         core = self._core
         is_undecided = not (self._keys.file.generation or core.cluster_id() or core.node.catalog)
-        if is_undecided and core.options.encrypts and core.presence.can_encrypt:
+        if is_undecided and core.options.encrypts:
             return next(iter(self._keys.given_ids()), "")
         return self._keys.file.master_key_id
 
@@ -137,7 +123,7 @@ class Encryption(Feature):
     ) -> control_pb2.SetKeysResponse:
         """Apply the order, if the request has one, and answer with this node's `KeyReport`."""
         del context
-        if request.order and self._core.presence.can_encrypt:
+        if request.order:
             self._order, self._order_id = (
                 msgspec.msgpack.decode(request.order, type=KeyOrder),
                 request.order_id,
@@ -238,15 +224,13 @@ class Encryption(Feature):
         while core.host.log.has_retired_segments():
             await core.node.durable()
         while core.host.log.is_removing_segments():  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S / 10)
+            await asyncio.sleep(POLL_S)
 
     async def _renew_files(self) -> None:
-        """Return once neither the Raft log nor a snapshot file has data under an older node key."""
+        """Return once neither the Raft log nor the held log has data under an older node key."""
         await self._renew_log()
         results: asyncio.Queue[bool] = asyncio.Queue()
         self._core.host.held.renew(results.put_nowait)
         while not await results.get():
             await asyncio.sleep(RENEW_AGAIN_S)
             self._core.host.held.renew(results.put_nowait)
-        while self._core.node.copies.has_staging_files:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S)

@@ -54,8 +54,6 @@ class Options:
         enforces_throughput: Whether requests beyond that are refused, or only counted.
         keep_damaged: Stop on damage, instead of starting again as a new disk.
         recovery_mode: Whether the node runs only for `quorate recover`, without its usual flags.
-        no_shared_groups: Leave every partition in a group of its own, unless this disk has shared groups already.
-        data_format_max: The highest format that the data directory may take.
         encrypts: Whether a cluster that this node founds encrypts. It then founds none without a master key.
         master_keys: Returns the node's master keys.
         checkpoint_bytes: Bytes of applied log after which a checkpoint is taken; None: the usual amount.
@@ -98,8 +96,6 @@ class Options:
     enforces_throughput: bool = True
     keep_damaged: bool = set_by(settings.KEEP_DAMAGED)
     recovery_mode: str = set_by(settings.RECOVERY_MODE)
-    no_shared_groups: bool = set_by(settings.NO_SHARED_GROUPS)
-    data_format_max: int = set_by(settings.DATA_FORMAT_MAX)
     history_days: int = set_by(HISTORY_DAYS)
     encrypts: bool = True
     master_keys: MasterKeys = tuple
@@ -118,8 +114,3 @@ class Options:
     def meets_peers(self) -> bool:
         """Whether the node replicates. Otherwise it only reads its own log again, and reports what it has."""
         return self.recovery_mode != settings.SURVEY
-
-    @property
-    def format_max(self) -> int:
-        """The highest format that the data directory may take, unless it has a higher one already."""
-        return self.data_format_max if self.is_in_service and not self.no_shared_groups else 1

@@ -119,7 +119,7 @@ class DiskCipher:
         self._writers = writers
         self.is_used = True
 
-    # --- blocks: batches of the log, and chunks of snapshot files ---
+    # --- blocks: batches of the log, and chunks of staging files ---
 
     def encrypt_block(self, data: bytes, place: bytes) -> bytes:
         """Encrypt with the newest node key. Without one, return `data` itself."""

@@ -4,7 +4,7 @@ Each node converts its own copy, without a log entry, because the plain records 
 one table, after it has got a new table key, or of the whole disk, after a new node key. It is due while the key
 file's `converted` differs from the newest key (`key_file.py`), and has these steps:
 
-    renew    for the whole disk only: replace the Raft log's segments and the snapshot files
+    renew    for the whole disk only: replace the Raft log's segments and the held log's files
     rewrite  read each record in small steps, and write it again if it is under an older key or none
     purge    have the engine drop the overwritten values from its files
     record   set `converted` in the key file, which the node's next report tells the admin
@@ -70,7 +70,7 @@ class Conversion:
             keys: The disk's keys.
             engine: Its engine.
             groups_of: Returns the groups of a table's replicas on this node.
-            renew_files: Returns once the log and the snapshot files hold nothing from before the call.
+            renew_files: Returns once the Raft log and the held log hold nothing from before the call.
         """
         self.progress = ""
         self.wake = asyncio.Event()

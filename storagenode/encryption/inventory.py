@@ -33,7 +33,7 @@ KEY_KINDS: Final = {
     engine.FEED: Stored(Protection.RECORD, "the images of a changed item"),
     engine.APPLIED: Stored(Protection.PLAIN, "an index and a term of a log"),
     engine.TOMBSTONES: Stored(Protection.PLAIN, "the time of a deletion"),
-    engine.INSTALLING: Stored(Protection.PLAIN, "a file's name and ranges of keys"),
+    engine.INSTALLING: Stored(Protection.PLAIN, "the guard of a copy's note"),
     engine.COPYING: Stored(Protection.NODE_KEY, "a copy's position, and at its end a checkpoint"),
     engine.TOKENS: Stored(Protection.PLAIN, "the digest of a transaction's request"),
     engine.BLOB_FILES: Stored(Protection.PLAIN, "a blob file's size and range of keys"),
@@ -41,7 +41,7 @@ KEY_KINDS: Final = {
     engine.SPARE: Stored(Protection.PLAIN, "a range of keys"),
     engine.CLOSED: Stored(Protection.PLAIN, "a replica's id"),
     engine.GIVEN_UP: Stored(Protection.PLAIN, "node ids"),
-    # A starting node reads this before it has any table's secret. Release 0.8.0 wrote it plain on every disk.
+    # A starting node reads this before it has any table's secret.
     engine.RESTARTING: Stored(
         Protection.NODE_KEY, "a checkpoint, with remembered answers and prepared transactions"
     ),
@@ -51,7 +51,7 @@ KEY_KINDS: Final = {
 FILES: Final = {
     "engine": Stored(Protection.BY_KIND, "LevelDB's files, and blob files with its large values"),
     "log": Stored(Protection.NODE_KEY, "log entries and checkpoints"),
-    "snapshots": Stored(Protection.NODE_KEY, "snapshots that an older release has received"),
+    "snapshots": Stored(Protection.NODE_KEY, "staging files, until a migration has read them"),
     "keys": Stored(Protection.MASTER_KEY, "the node keys, and the keys of tables"),
     "node.json": Stored(Protection.PLAIN, "the disk's identity"),
     "peers.json": Stored(Protection.PLAIN, "the names and addresses of other nodes"),

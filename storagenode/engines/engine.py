@@ -9,7 +9,7 @@ One engine serves every partition group of a node. Keys of this module's users:
     g <group u64 BE>                         what was applied last (`log_entries.AppliedState`)
     h <keyspace key>                         a tombstone: when an item was deleted that has replicas in other
                                              regions (`replicas.versions`)
-    i <group u64 BE>                         the same as `j`, of or for older releases (`snapshots.staging_files`)
+    i <group u64 BE>                         the guard of `j`, without which the previous release drops that
     j <group u64 BE>                         a copy has overwritten the replica's state (`snapshots.installing`)
     k <generation u32 BE> <keyspace key of its anchor, escaped> <token>
                                              a transaction that was done (`transactions.transaction_state`)
@@ -95,14 +95,10 @@ class Maintenance:
     """What an engine's background work needs to know of its node.
 
     Attributes:
-        may_write_stop_keys: Called before each stop key is written, since older releases cannot read them.
-        may_write_blobs: Called before blob files are used, for the same reason.
         ranges: Returns the range of each partition's items and of its change feed. Each gets blob files of its own.
         groups: Returns the groups whose `APPLIED` records cover the keys from a first to a last one.
     """
 
-    may_write_stop_keys: Callable[[], bool]
-    may_write_blobs: Callable[[], bool]
     ranges: Callable[[], list[Range]]
     groups: Callable[[bytes, bytes], Iterable[int]]
 

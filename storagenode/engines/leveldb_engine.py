@@ -326,14 +326,13 @@ class LevelEngine(PlainEngine):
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return the upkeep of stop keys and of the range cache, and the compaction of what was deleted."""
         return [
-            self.keep_stop_keys(node.may_write_stop_keys),
+            self.keep_stop_keys(),
             self._range_cache.keep_sweeping(),
             collect_garbage(self, lambda: self._deletions),
         ]
 
-    async def keep_stop_keys(self, may_write: Callable[[], bool]) -> None:
-        """Write stop keys where `may_write` agrees, and thin them out, for ever."""
-        self._stop_keys.allow(may_write)
+    async def keep_stop_keys(self) -> None:
+        """Thin the stop keys out, for ever."""
         while True:
             await asyncio.sleep(THINNING_INTERVAL_S)
             if self._stop_keys.wants_thinning:

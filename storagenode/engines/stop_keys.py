@@ -25,8 +25,6 @@ SPACING: Final = 16
 """Deletions for each stop key, on average."""
 GAP_BYTES: Final = 256 << 10
 """Maximum bytes on disk that thinning leaves between two stop keys: a millisecond or two for an iterator."""
-PLAIN_DELETIONS: Final = 10_000
-"""Deletions before a process writes stop keys, so that a node with little to delete keeps its format."""
 THINNING_STOP_KEYS_MIN: Final = 1_000
 """New stop keys that make thinning worth a flush of the memory table."""
 RUN_STOP_KEYS_MAX: Final = 64
@@ -42,19 +40,10 @@ class StopKeys:
         # Both keep their order, which is mostly that of the keys, so that sorting them is quick.
         self._new: dict[bytes, None] = {}
         self._kept: dict[bytes, None] = {}
-        self._may_write: Callable[[], bool] = lambda: False
-        self._plain_deletions = 0
-
-    def allow(self, may_write: Callable[[], bool]) -> None:
-        """Start writing stop keys. `may_write` is called before each, and can refuse it."""
-        self._may_write = may_write
 
     def is_stop_key(self, key: bytes) -> bool:
         """Decide whether the deletion of a key is written as a stop key, and note it if so."""
-        if self._plain_deletions < PLAIN_DELETIONS:
-            self._plain_deletions += 1
-            return False
-        if crc32(key) % SPACING or not self._may_write():
+        if crc32(key) % SPACING:
             return False
         self._new[key] = None
         return True

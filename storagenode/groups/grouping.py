@@ -45,7 +45,6 @@ class Grouping:
     """Decides which group each partition that is led on this node belongs in.
 
     Attributes:
-        is_on: Whether partitions that are led here go into shared groups.
         cpu_seconds: CPU time that the node's loop has used.
         busy: Share of a core that it has used lately, in twentieths.
     """
@@ -57,8 +56,6 @@ class Grouping:
         want: Callable[[Nodes, int], SharedGroup],
         can_share: Callable[[Nodes], bool],
         cpu_seconds: Callable[[], float],
-        *,
-        is_on: bool,
     ) -> None:
         """Create the grouping of one node.
 
@@ -66,11 +63,9 @@ class Grouping:
             now: Monotonic clock.
             shared: The node's shared groups that are awake.
             want: Finds, wakes or creates the shared group of these nodes in a slot.
-            can_share: Whether the others of these nodes can be reached and know shared groups.
+            can_share: Whether the others of these nodes can be reached and take part in shared groups.
             cpu_seconds: Returns the CPU time that the process has used.
-            is_on: Whether partitions move into shared groups.
         """
-        self.is_on = is_on
         self.cpu_seconds = cpu_seconds
         self.busy = 0.0
         self._now = now
@@ -108,7 +103,7 @@ class Grouping:
         now = self._now()
         if self._measure(now):
             self._follow_load(now)
-        return self._end_some_logs(now) if self.is_on and self._wishes else None
+        return self._end_some_logs(now) if self._wishes else None
 
     # --- coming together ---
 

@@ -80,21 +80,6 @@ class _Watch:
     fit_at: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class Sharing:
-    """What shared groups need of their process.
-
-    Attributes:
-        is_on: Whether partitions that are led here move into shared groups.
-        on_first_use: Called before a shared group is created here.
-        cpu_seconds: Returns the CPU time that the process has used.
-    """
-
-    is_on: bool = True
-    on_first_use: Callable[[], None] = lambda: None
-    cpu_seconds: Callable[[], float] = lambda: 0.0
-
-
 class Groups:
     """The logs of a node's partitions, and its shared groups.
 
@@ -115,7 +100,7 @@ class Groups:
         host: Host,
         peers: Peers,
         may_transfer: Callable[[GroupId], bool],
-        sharing: Sharing,
+        cpu_seconds: Callable[[], float],
     ) -> None:
         """Create; `may_transfer` says that no snapshot of a partition is under way. `start` follows."""
         self.host = host
@@ -127,10 +112,8 @@ class Groups:
             self.shared,
             self._want,
             self._can_share,
-            sharing.cpu_seconds,
-            is_on=sharing.is_on,
+            cpu_seconds,
         )
-        self._on_first_use = sharing.on_first_use
         self._node_id = node_id
         self._environment = environment
         self._engine = engine
@@ -327,7 +310,6 @@ class Groups:
             return self.shared[group_id]
         if group_id in self._asleep:
             return self._wake(group_id)
-        self._on_first_use()
         state = formats.encode(ManifestState(MANIFEST_VERSION, nodes, slot, []))
         made = self._add(SharedGroup(self._context, SENTINEL_INDEX, SENTINEL_TERM, state))
         own = ReplicaId(nodes.index(self._node_id()) + 1)

@@ -44,7 +44,7 @@ from storagenode.feed.records import encode_feed_record
 from storagenode.groups.generations import generation_of, term_in
 from storagenode.replicas.log_entries import AppliedState, ReplicaState, encode_applied
 
-_NOTES: Final = (RESTARTING, RESTARTING + b"\xff" * 9)
+NOTES: Final = (RESTARTING, RESTARTING + b"\xff" * 9)
 
 GENERATION_STEP_SHIFT: Final = 16
 FILLER_RECORDS: Final = 4_096
@@ -128,7 +128,7 @@ def begin(host: Host, group: GroupId, restart: Restart) -> RecoveredGroup:
 def left_notes(engine: Engine) -> dict[bytes, bytes]:
     """Return the notes that a crash has left, by their engine keys. Raises `EngineDamage`."""
     try:
-        with closing(engine.iterate(*_NOTES)) as notes:
+        with closing(engine.iterate(*NOTES)) as notes:
             return dict(notes)
     except Corruption as error:
         raise EngineDamage(f"the note of a restart: {error}") from error
@@ -137,10 +137,9 @@ def left_notes(engine: Engine) -> dict[bytes, bytes]:
 async def forget(
     engine: Engine, notes: dict[bytes, bytes], durable: Callable[[], Awaitable[None]]
 ) -> None:
-    """Delete left notes once the log is `durable`, from the engine's files too: 0.8.0 wrote them plain."""
+    """Delete left notes once the log is `durable`."""
     await durable()
     engine.write([(key, None) for key, note in notes.items() if engine.get(key) == note])
-    await engine.purge(*_NOTES)
 
 
 def finished(notes: dict[bytes, bytes], host: Host, found: RecoveredGroup) -> RecoveredGroup:

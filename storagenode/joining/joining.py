@@ -194,10 +194,10 @@ class Joining:
             started_ms(),
             can_archive=self._can_archive,
             host=presence.host,
-            can_encrypt=presence.can_encrypt,
+            can_encrypt=True,
             encrypts=bool(self._node.cipher.node_head),
             can_convert=True,
-            can_repair=presence.can_repair,
+            can_repair=True,
             keeps_deletions=True,
         )
         self._spawn(self._stay_registered(connect, row, started_ms))

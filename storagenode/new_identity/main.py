@@ -17,6 +17,7 @@ from runtime import system
 from runtime.cluster.copies import copy_id
 from runtime.settings.flags import FlagParser
 from storagenode.data_directory import DamagedDirectory, DataDirectory, DirectoryInUse
+from storagenode.migrations.m1_identity_checksum import add_checksum
 
 
 class Refused(Exception):
@@ -91,6 +92,8 @@ def renew(paths: Sequence[Path], token: str) -> tuple[str, list[Path]]:
                 directory.refuse_newer()
             except NewerRelease as error:
                 raise Refused(f"a newer release has written to {directory.path}") from error
+        for directory in directories:
+            add_checksum(directory)
         # (A disk that has found no cluster yet takes the id of the one that it finds.)
         members = [(each, own) for each in directories if (own := each.identity()).cluster_id]
         ids = {copy_id(own.cluster_id, token) for _, own in members}

@@ -49,7 +49,6 @@ from storagenode.replicas.replica import Capture, Replica
 from storagenode.replicas.state_ranges import all_ranges, state_ranges
 from storagenode.snapshots.snapshots import END, BadSnapshot, capture_of, size_of, within
 from storagenode.snapshots.spare_ranges import SpareRanges, spare_note
-from storagenode.snapshots.staging_files import GUARD
 
 log = logging.getLogger(__name__)
 
@@ -63,6 +62,8 @@ CATALOG_BUFFER_BYTES = 64 << 20
 STEP_RECORDS = 2000
 """The most mutations of one step."""
 POLL_S = 0.05
+_GUARD = msgspec.msgpack.encode(["in-place", []])
+"""Stands beside every note. The previous release drops a note without it, and takes the mixture for a state."""
 
 
 class Position(msgspec.Struct, array_like=True, frozen=True):
@@ -72,14 +73,14 @@ class Position(msgspec.Struct, array_like=True, frozen=True):
         node_id: That node.
         snapshot_id: That snapshot; empty if the replica is known to equal none.
         after: The last key that is done.
-        crc32: The running checksum there, which a sender of an older release needs.
+        unused: Keeps its place in the stored form.
         items: The items and index entries up to there.
     """
 
     node_id: str = ""
     snapshot_id: bytes = b""
     after: bytes = b""
-    crc32: int = 0
+    unused: int = 0
     items: int = 0
 
 
@@ -116,6 +117,12 @@ def stored_notes(engine: Engine) -> dict[GroupId, Note]:
             }
     except Corruption as error:
         raise EngineDamage(f"the note of a copy: {error}") from error
+
+
+def with_note(group: int, note: Note) -> list[Mutation]:
+    """Return the mutations that store a group's note and guard."""
+    stored = msgspec.msgpack.encode(note)
+    return [(group_key(COPYING, group), stored), (group_key(INSTALLING, group), _GUARD)]
 
 
 def without_notes(group: int) -> list[Mutation]:
@@ -168,18 +175,15 @@ class Installation:
         self._context, self._engine = context, context.engine
         self._head = control_pb2.SnapshotHead()
         self._has_begun = False
-        # An older release takes a blank replica for blank, whatever lies in its range.
-        self._needs_guard = not replica.status.is_blank
         self._buffer: dict[bytes, bytes | None] = {}
         self._buffered_bytes = 0
         self._saved_at = 0.0
 
-    def restore(self, note: Note, *, is_guarded: bool) -> None:
+    def restore(self, note: Note) -> None:
         """Go on from a stored note, before the replica has been given any entry."""
         self.replica.begin_install()
         self.replica.end = note.end
         self.replica.status.is_overwritten = self._has_begun = self.is_noted = True
-        self._needs_guard |= is_guarded
         self.position = self._stored = note.position
         self.done_bytes, self.total_bytes = note.done_bytes, note.total_bytes
         if note.head:
@@ -224,7 +228,7 @@ class Installation:
         self.position = Position(head.node_id, head.snapshot_id)
         self.take_head(head, capture)
         if is_wider:
-            replica.end, self._needs_guard = state.end, True
+            replica.end = state.end
         if is_wider or self.is_noted:
             # The stored position must be gone before this pass changes a key that it vouches for.
             await self._store_note_durably()
@@ -245,13 +249,13 @@ class Installation:
         self.capture = capture
         self.total_bytes = capture.state.size_bytes + sum(capture.state.index_sizes[1::2])
 
-    async def advance(self, upto: bytes, crc32: int, items: int, *, is_exact: bool) -> None:
+    async def advance(self, upto: bytes, items: int, *, is_exact: bool) -> None:
         """Record that a chunk has been written, and store the position if that is due."""
         assert self.capture is not None
         head, state = self._head, self.capture.state
         items += self.position.items
         snapshot_id = head.snapshot_id if is_exact else b""
-        self.position = Position(head.node_id, snapshot_id, upto, crc32, items)
+        self.position = Position(head.node_id, snapshot_id, upto, items=items)
         share = items / max(state.item_count + sum(state.index_sizes[::2]), items, 1)
         self.done_bytes = min(max(self.done_bytes, int(share * self.total_bytes)), self.total_bytes)
         is_due = self._context.now() - self._saved_at >= SAVE_S
@@ -309,14 +313,11 @@ class Installation:
         progress = self.position, self.done_bytes, self.total_bytes
         end = self.capture.state.end if head and self.capture else replica.end
         note = Note(NOTE_VERSION, replica.replica_id, end, *progress, head)
-        batch = [*beside, (group_key(COPYING, group), msgspec.msgpack.encode(note))]
-        if self._needs_guard or head:
-            batch.append((group_key(INSTALLING, group), msgspec.msgpack.encode(GUARD)))
         replica.status.is_overwritten = self.is_noted = True
         # The engine writes a large value again when it moves it to a blob file. A power cut must not keep that
         # and lose this batch, with the rest of the state. The limit leaves room for what encryption adds.
         may_move = any(2 * len(value or b"") >= BLOB_BYTES_MIN for _, value in beside)
-        self._engine.write(batch, sync=may_move)
+        self._engine.write([*beside, *with_note(group, note)], sync=may_move)
         self._stored, self._saved_at = self.position, self._context.now()
 
     # --- the end of a transfer ---

@@ -11,7 +11,6 @@ from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import grpc
@@ -30,7 +29,6 @@ from storagenode.snapshots import snapshot_sending, snapshots
 from storagenode.snapshots.installing import Installation
 from storagenode.snapshots.snapshot_sending import RATE_BYTES, rate_limit
 from storagenode.snapshots.snapshots import END, BadSnapshot, ChunkReader, Differences, between
-from storagenode.snapshots.staging_files import stored_chunks
 
 log = logging.getLogger(__name__)
 
@@ -122,19 +120,6 @@ class SnapshotReceiver:
                 await self._receive(peer, copy)
             await self._complete(copy)
 
-    async def load(self, file: Path, copy: Installation) -> None:
-        """Complete an installation from an older release's staging file. Raises as `fetch`, and `OSError`."""
-        reader = ChunkReader(control_pb2.FetchSnapshotRequest())
-        async for chunk in self._reads.run(stored_chunks(file, self._cipher)):
-            found = reader.read(chunk)
-            if chunk.HasField("head"):
-                await copy.begin_pass(chunk.head, snapshots.capture_of(chunk.head))
-            await self._store(copy, found, chunk.crc32, None)
-            if chunk.last:
-                await self._complete(copy)
-                return
-        raise BadSnapshot("incomplete")
-
     async def _go_on_with_former(self, peer: Peer | None, copy: Installation) -> bool:
         before = copy.position
         former = self._find_peer(before.node_id) if before.snapshot_id else None
@@ -170,7 +155,6 @@ class SnapshotReceiver:
             at_least_index=copy.at_least,
             snapshot_id=copy.position.snapshot_id,
             after_key=copy.position.after,
-            crc32=copy.position.crc32,
             compares=True,
             upto_key=window.upto,
             fingerprints=b"".join(window.fingerprints),
@@ -178,21 +162,21 @@ class SnapshotReceiver:
         reader, found = ChunkReader(request), None
         async for chunk in _unless_silent(stub.FetchSnapshot(request, timeout=TRANSFER_S_MAX)):
             found = reader.read(chunk)
-            self.bytes_received += reader.size_bytes
-            limited = reader.size_bytes - snapshots.size_of(found.changes)
+            size = len(chunk.differences)
+            self.bytes_received += size
+            limited = size - snapshots.size_of(found.changes)
             await asyncio.sleep(self._bucket.take(limited, self._now()))
             if chunk.HasField("head") and not await self._take_head(copy, chunk.head, found):
                 window = _Window()  # it belongs to the pass before
             if copy.capture is not None and found.records:
                 self._check_room(copy, copy.capture.state)
-            await self._store(copy, found, chunk.crc32, window if reader.is_compared else None)
-        expected = window.upto if reader.is_compared else END
-        if found is None or found.upto < expected or not found.is_exact:
+            await self._store(copy, found, window)
+        if found is None or found.upto < window.upto or not found.is_exact:
             raise BadSnapshot("incomplete")
         assert copy.capture is not None
         copy.check_open()
         # If the log has been cut meanwhile, one more request has the sender renew its snapshot.
-        return found.upto == END and (not reader.is_compared or copy.capture.index >= copy.at_least)
+        return found.upto == END and copy.capture.index >= copy.at_least
 
     async def _take_head(
         self, copy: Installation, head: control_pb2.SnapshotHead, found: Differences
@@ -218,20 +202,15 @@ class SnapshotReceiver:
         if not (state.feed_enabled or self._has_room(group, state, copy.written_bytes)):
             raise BadSnapshot("the disk has no space for it")
 
-    async def _store(
-        self, copy: Installation, found: Differences, crc32: int, window: _Window | None
-    ) -> None:
-        """Write a chunk. Without a window, it has all of the sender's records."""
+    async def _store(self, copy: Installation, found: Differences, window: _Window) -> None:
         copy.check_open()
         if copy.capture is None:
             raise BadSnapshot("the first chunk has no head")
         after, ranges = copy.position.after, state_ranges(copy.replica.group_id, copy.capture.state)
         snapshots.check_differences(found, after, ranges, self._cipher)
-        if window is None:
-            await self._delete(copy, between(copy.ranges(), after, found.upto))
-        surplus = [] if window is None else window.surplus(after, found)
+        surplus = window.surplus(after, found)
         await copy.write([*found.changes, *((key, None) for key in surplus), *found.records])
-        await copy.advance(found.upto, crc32, found.items, is_exact=found.is_exact)
+        await copy.advance(found.upto, found.items, is_exact=found.is_exact)
 
     async def _complete(self, copy: Installation) -> None:
         group, capture = copy.replica.group_id, copy.capture

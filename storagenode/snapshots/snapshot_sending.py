@@ -155,8 +155,6 @@ class _Answer:
         self._upto = max(request.upto_key, self._after) if self._is_known else b""
         self._named = request.snapshot_id if request.upto_key else b""  # the head that it has
         self._crc = snapshots.request_checksum(request)
-        if not request.compares:
-            self._upto, self._crc = END, request.crc32
 
     def chunks(self, chunk_bytes: int) -> Iterator[tuple[control_pb2.SnapshotChunk, int, int]]:
         """Yield chunks of the present snapshot, each with its bytes and those that the rate limit counts.
@@ -208,18 +206,10 @@ class _Answer:
         if self._named != self._held.id:
             self._named = self._held.id
             chunk.head.CopyFrom(self._held.head(self._node_id))
-            if self._request.compares:
-                self._crc = snapshots.head_checksum(chunk.head, self._crc)
-            elif not self._after:
-                self._crc = snapshots.head_checksum(chunk.head)
-        if self._request.compares:
-            chunk.differences = encoded = msgspec.msgpack.encode(found)
-            chunk.crc32 = self._crc = crc32(encoded, self._crc)
-            return chunk, len(encoded)
-        for key, value in found.records:
-            chunk.records.add(key=key, value=value)
-        chunk.crc32 = self._crc = snapshots.records_checksum(found.records, self._crc)
-        return chunk, snapshots.size_of(found.records)
+            self._crc = snapshots.head_checksum(chunk.head, self._crc)
+        chunk.differences = encoded = msgspec.msgpack.encode(found)
+        chunk.crc32 = self._crc = crc32(encoded, self._crc)
+        return chunk, len(encoded)
 
 
 def rate_limit(bytes_per_s: int) -> TokenBucket:
@@ -286,8 +276,6 @@ class SnapshotSender:
             held = None
         if held is None:
             held = self._capture(replica)
-        if not request.compares:
-            held.changed = None  # an older release takes no renewal
         held.reader, held.is_awaited = request, False
         if held.timer is not None:
             held.timer.cancel()

@@ -10,8 +10,6 @@ damaged one, or half a copy from another sender.
 
 A sender may *renew* its snapshot during a pass. It then sends another head, and the keys that have changed in the
 part that is done.
-
-Releases up to 0.17.6 know no windows. They send and expect all records, under one running checksum.
 """
 
 import struct
@@ -159,11 +157,6 @@ def head_checksum(head: control_pb2.SnapshotHead, crc: int = 0) -> int:
     return crc
 
 
-def records_checksum(records: Iterable[Record], crc: int) -> int:
-    """Return the running checksum of an older release's stream after these records."""
-    return crc32(b"".join(chain.from_iterable(records)), crc)
-
-
 def capture_of(head: control_pb2.SnapshotHead) -> Capture:
     """Return what a head says, as the state of a copy. Raises `NewerSnapshot` or `BadSnapshot`."""
     try:
@@ -177,53 +170,22 @@ def capture_of(head: control_pb2.SnapshotHead) -> Capture:
 
 
 class ChunkReader:
-    """Verifies the running checksum of the answer to one request, and decodes its chunks, of either form.
-
-    Attributes:
-        is_compared: Whether the last chunk came from a sender that knows windows.
-        size_bytes: The size of its content.
-    """
+    """Verifies the running checksum of the answer to one request, and decodes its chunks."""
 
     def __init__(self, request: control_pb2.FetchSnapshotRequest) -> None:
-        self.is_compared, self.size_bytes = True, 0
-        self._request = request
-        self._crc: int | None = None
-        self._upto = request.after_key
+        self._crc = request_checksum(request)
 
     def read(self, chunk: control_pb2.SnapshotChunk) -> Differences:
         """Return the content of the next chunk. Raises `BadSnapshot`."""
-        encoded = chunk.differences
-        self.is_compared, self.size_bytes = bool(encoded), len(encoded)
-        if not encoded:
-            return self._read_older(chunk)
-        crc = request_checksum(self._request) if self._crc is None else self._crc
         if chunk.HasField("head"):
-            crc = head_checksum(chunk.head, crc)
-        self._expect(chunk, crc32(encoded, crc))
+            self._crc = head_checksum(chunk.head, self._crc)
+        self._crc = crc32(encoded := chunk.differences, self._crc)
+        if chunk.crc32 != self._crc:
+            raise BadSnapshot(f"checksum {self._crc:#010x}, expected {chunk.crc32:#010x}")
         try:
             return _decode_differences(encoded)
         except msgspec.MsgspecError as error:
             raise BadSnapshot(str(error)) from error
-
-    def _read_older(self, chunk: control_pb2.SnapshotChunk) -> Differences:
-        request, crc = self._request, self._crc
-        if chunk.HasField("head") != (crc is None):
-            raise BadSnapshot("the first chunk, and no other, must have a head")
-        if crc is None:
-            crc = request.crc32
-            if chunk.head.snapshot_id != request.snapshot_id or not request.after_key:
-                crc, self._upto = head_checksum(chunk.head), b""
-        records = [(record.key, record.value) for record in chunk.records]
-        self._expect(chunk, records_checksum(records, crc))
-        self.size_bytes = size_of(records)
-        if chunk.last or records:
-            self._upto = END if chunk.last else records[-1][0]
-        return Differences(self._upto, records, items=count_items(records))
-
-    def _expect(self, chunk: control_pb2.SnapshotChunk, crc: int) -> None:
-        if chunk.crc32 != crc:
-            raise BadSnapshot(f"checksum {crc:#010x}, expected {chunk.crc32:#010x}")
-        self._crc = crc
 
 
 def check_records(records: Iterable[Record]) -> None:

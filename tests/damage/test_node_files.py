@@ -11,10 +11,10 @@ import pytest
 from raft.files import FileLogStorage
 from raft.group import LogIndex, NewerRelease, ReplicaId, Term
 from raft.node_log import BATCH_MAGIC, Corruption
-from storagenode.data_directory import DamagedDirectory, DataDirectory, ForeignDirectory, Peer
+from storagenode.data_directory import DamagedDirectory, DataDirectory, Peer
 from tests.damage import harm
 from tests.damage.node_log import CONFIGURATION, SEGMENT_BYTES, Log, OpenLog
-from tests.unit.storagenode.snapshots.test_staging_files import NOTE, STORED, left_with
+from tests.unit.storagenode.snapshots.test_migrated_copies import NOTE, STORED, left_with
 
 
 @pytest.fixture(scope="module")
@@ -165,20 +165,10 @@ def test_every_flipped_bit_of_the_identity_is_found(tmp_path: Path):
         except DamagedDirectory:
             pass
         except NewerRelease:  # (a later version may have any checksum)
-            assert json.loads(path.read_bytes())["version"] in (3, 5, 9), damage.text
+            assert json.loads(path.read_bytes())["version"] in (6,), damage.text
         else:
             assert found == identity, damage.text  # another way to write the same
         path.write_bytes(good)
-    directory.close()
-
-
-def test_an_identity_without_a_checksum_gets_one(tmp_path: Path):
-    directory = DataDirectory(tmp_path)
-    (tmp_path / "node.json").write_text('{"version":1,"node_id":"n.x","name":"n","az":"a"}')
-    assert directory.load_identity("n", "a", "fresh").node_id == "n.x"
-    assert "crc32" in json.loads((tmp_path / "node.json").read_text())
-    with pytest.raises(ForeignDirectory):
-        directory.load_identity("m", "a", "fresh")
     directory.close()
 
 

@@ -27,8 +27,8 @@ AT_A_START = (
     "peers.json*",
     "time.json*",
 )
-AT_ENCRYPTION = ("keys*", "needs_release*", "node.json*")
-BESIDE_AN_ABSENT_NODE = ("log/*.held*", "snapshots/*")
+AT_ENCRYPTION = ("keys*", "node.json*")
+BESIDE_AN_ABSENT_NODE = ("log/*.held*",)
 NEVER_SYNCED = ("lock", "crash", "failed", "engine/LOCK", "engine/LOG")
 """A node that does not crash writes into none of these but `failed` and, through the C library, `LOG`."""
 
@@ -52,8 +52,15 @@ FURTHER_AT_A_START = {
 def test_every_entry_of_a_data_directory_meets_the_faults():
     patterns = (*IN_USE, *AT_A_START, *AT_ENCRYPTION, *BESIDE_AN_ABSENT_NODE, *NEVER_SYNCED)
     covered = {pattern.partition("/")[0].rstrip("*") for pattern in patterns}
-    # Only a damaged node writes the first two, and the last is written before there is any data.
-    assert FILES.keys() - covered == {"damaged", "reason", ".gitignore"}
+    # Only a damaged node writes the first two, and the third is written before there is any data. The
+    # others are only read.
+    assert FILES.keys() - covered == {
+        "damaged",
+        "reason",
+        ".gitignore",
+        "needs_release",
+        "snapshots",
+    }
     assert {2, 77, 78} == FINAL_STATUSES
 
 
@@ -110,8 +117,6 @@ def test_the_cluster_gets_over_one_failed_call_on_every_node(
             others = [disk for name, disk in nodes.disks.items() if name != absent]
             nodes.until(lambda them=others: not any(each.unmet() for each in them), "held logs")
             arm(nodes, number, [])
-            path = nodes.directories[absent] / BESIDE_AN_ABSENT_NODE[1]
-            nodes.disks[absent].set(Fault(number, call, str(path)))
             nodes.start(absent)
             get_over(nodes, f"{absent} was absent")
 

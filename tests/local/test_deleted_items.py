@@ -1,12 +1,10 @@
 """Everything that reads many items gets past long runs of deleted ones on LevelDB, and passes them once."""
 
 import asyncio
-import json
 from collections import Counter
 
 import pytest
 
-from runtime.process.waiting import until
 from storagenode.engines import leveldb_cursors, leveldb_seeking, stop_keys
 from storagenode.workers.expiry import expirer
 from tests.conformance.tables import create_request
@@ -20,16 +18,8 @@ ALIVE = [f"k{number:03}" for number in range(0, ITEMS, 50)]
 @pytest.fixture(autouse=True)
 def passed(monkeypatch):
     """Every deletion leaves a stop key and each of them is a pause. Counts those that cursors pass, by kind."""
-    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
     monkeypatch.setattr(stop_keys, "SPACING", 1)
     monkeypatch.setattr(leveldb_cursors, "PAUSE_S", 0)
-    # A node writes no stop key until a thread has stored its new format, which a busy disk can delay for long.
-    allow = stop_keys.StopKeys.allow
-    monkeypatch.setattr(
-        stop_keys.StopKeys,
-        "allow",
-        lambda self, may_write: allow(self, lambda: may_write() or True),
-    )
     counts = Counter()
     monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: counts.update([key[:1]]))
     return counts
@@ -164,14 +154,10 @@ async def test_expiry_passes_each_deleted_note_a_few_times_only(tmp_path, monkey
 
 
 @on_loop
-async def test_the_first_stop_key_raises_the_format_of_the_directory(tmp_path):
-    def versions():
-        return {json.loads(path.read_text())["version"] for path in tmp_path.rglob("node.json")}
-
+async def test_stop_keys_stay_hidden_after_a_restart(tmp_path, passed):
     async with started("--data-dir", str(tmp_path)) as db:
         await db.create()
         await fill_and_thin_out(db, plain_key)
-        await until(lambda: versions() == {3})
-    assert {path.read_text() for path in tmp_path.rglob("needs_release")} == {"0.5.0"}
     async with started("--data-dir", str(tmp_path)) as db:
         assert await db.keys() == ALIVE
+    assert passed[b"d"]

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import groupby
 from typing import Final
@@ -79,7 +79,7 @@ class BlobEngine(BlobView):
             store, self._files, self._ranges, self._mover, directory.free_bytes
         )
         self._knows_ranges = asyncio.Event()
-        self._may_write_blobs: Callable[[], bool] = lambda: False
+        self._is_maintained = False
         self._deleting: list[Range] = []
 
     # --- writing ---
@@ -111,7 +111,7 @@ class BlobEngine(BlobView):
         """Give a range blob files before it has grown large, unless it overlaps one that has them."""
         known = [(each.start, each.end) for each in self._ranges.ranges]
         is_free = not any(first < end and start < behind for first, behind in known)
-        if size_bytes >= self._large_bytes and is_free and self._may_write_blobs():
+        if size_bytes >= self._large_bytes and is_free and self._is_maintained:
             self._ranges.replace(sorted([*known, (start, end)]))
 
     async def delete_range(self, start: bytes, end: bytes, step_keys: int) -> None:
@@ -148,7 +148,7 @@ class BlobEngine(BlobView):
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return the store's background work, and that of the blob files."""
         self._mover.groups = node.groups
-        self._may_write_blobs = node.may_write_blobs
+        self._is_maintained = True
         own = [
             self._follow_partitions(node),
             self._move_queues(),
@@ -174,9 +174,8 @@ class BlobEngine(BlobView):
             if ranges == sized and abs(stored_bytes - sized_bytes) <= self._large_bytes // 16:
                 continue
             large = await asyncio.to_thread(self._select_large, ranges, set(sized))
-            if not large or node.may_write_blobs():
-                self._ranges.replace(large)
-                sized, sized_bytes = ranges, stored_bytes
+            self._ranges.replace(large)
+            sized, sized_bytes = ranges, stored_bytes
             self._knows_ranges.set()
 
     def _select_large(self, ranges: list[Range], sized: set[Range]) -> list[Range]:

@@ -14,7 +14,6 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 import uvloop
@@ -146,7 +145,7 @@ def idle_cluster(partitions: int, seconds: int, busy: int, *, is_full: bool) -> 
 async def scrape(replicas: int) -> None:
     """Print the longest turn of each of a few scrapes."""
     engine, host = MemoryEngine(), FakeHost()
-    node = make_node(engine, host, Path())
+    node = make_node(engine, host)
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)

@@ -60,17 +60,14 @@ def test_a_forgotten_flag_does_not_bring_a_weaker_stored_mode_back(tmp_path):
 
 
 def test_a_storage_node_founds_no_plain_cluster_unasked_and_opens_an_existing_one(tmp_path):
-    log, key = tmp_path / "node.log", tmp_path / "master.key"
-    key.write_text("k" * 44)
+    log = tmp_path / "node.log"
     link = f"127.0.0.1:{free_ports(1)[0]}"
     node = "storagenode", "--name=a", "--az=az1", f"--data-dir={tmp_path / 'a'}"
     node += f"--link-listen={link}", f"--initial-cluster=a@az1={link}"
-    too_old = f"--master-key-file={key}", "--data-format-max=4"
-    for flags, step in (((), "--master-key-file FILE"), (too_old, "without --data-format-max")):
-        with started(log, *node, *flags) as process:
-            assert process.wait(60) == 78
-        assert step in log.read_text()
-        assert "--encryption off" in log.read_text()
+    with started(log, *node) as process:
+        assert process.wait(60) == 78
+    assert "--master-key-file FILE" in log.read_text()
+    assert "--encryption off" in log.read_text()
     for flags in (["--encryption=off"], []):
         with started(log, *node, *flags):
             wait_until(lambda: "registered in the catalog" in log.read_text(), 60, "it serves")

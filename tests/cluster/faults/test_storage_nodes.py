@@ -260,7 +260,6 @@ def test_a_data_directory_serves_one_process_and_one_name(tmp_path):
     foreign = attempt("b", data)
     assert foreign.returncode == 78
     assert "is the disk of a, not of b" in foreign.stderr
-    assert not list((data / "snapshots").glob("*.snapshot"))
 
 
 def test_nothing_listens_beyond_loopback_unasked(tmp_path):

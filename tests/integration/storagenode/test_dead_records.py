@@ -91,7 +91,6 @@ def records_passed(path, load, changes):
     costs = {}
     with closing(LevelEngine(path, now=lambda: database.passed * RECORD_S)) as engine:
         engine._db = database = CountingDatabase(engine._db)
-        engine._stop_keys.allow(lambda: True)
         batch = [(key(number), b"v") for number in range(items)]
         for first in range(0, changes, ROUND):
             batch += [each for number in range(first, first + ROUND) for each in change(number)]

@@ -43,7 +43,6 @@ NOT_LISTED = {
         "storagenode.groups.catching_up.LARGE_BYTES",
         "storagenode.groups.shared_group.LOG_BYTES_SMALL",
         "storagenode.snapshots.snapshot_sending.CHUNK_BYTES_MIN",
-        "storagenode.snapshots.staging_files.LARGE_FILE_BYTES",
         "storagenode.workers.abandoned_transactions.resolver.AT_ONCE_MAX",
         "storagenode.workers.archive.base_copies.CHANGED_BYTES_MIN",
         "storagenode.workers.regions.pace.COPIED_BYTES_MIN",

@@ -66,7 +66,7 @@ class Life:
     """One seed."""
 
     def __init__(self, seed: int) -> None:
-        self.rng = rng = random.Random(seed)
+        self.rng = random.Random(seed)
         self.stats: Counter[str] = Counter()
         self._disk = Store()
         self._is_full = False
@@ -75,8 +75,6 @@ class Life:
         self._log: list[list[Mutation]] = []
         self._partitions = [ALL]
         self._deleting: Range | None = None
-        # Before this life of the process, the data format is an older one without blob files.
-        self._may_write_from = rng.choice((0, 0, 1, 2))
         self._life = 0
         self._index = 0
         self._written_at: dict[bytes, int] = {}  # the index, by value
@@ -102,12 +100,7 @@ class Life:
             self._check_mark()
             for batch in self._log:
                 self._apply(batch)
-            node = Maintenance(
-                lambda: True,
-                lambda: self._life >= self._may_write_from,
-                lambda: self._partitions,
-                lambda *_: [GROUP],
-            )
+            node = Maintenance(lambda: self._partitions, lambda *_: [GROUP])
             tasks = [asyncio.create_task(each) for each in engine.maintenance(node)]
             tasks += [asyncio.create_task(each) for each in life()]
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -13,10 +13,7 @@ import errno
 import io
 import os
 import random
-import zlib
 from collections.abc import Callable, Iterable
-from pathlib import Path
-from typing import Any, ClassVar
 
 import msgspec
 
@@ -397,18 +394,6 @@ class SimEngine(MemoryEngine):
         pass
 
 
-class DiskPath(type(Path())):  # type: ignore[misc]
-    """A path on the disk of a machine, which may be full."""
-
-    machines: ClassVar[dict[str, "Machine"]] = {}
-
-    def open(self, mode: str = "r", *args: Any, **kwargs: Any) -> Any:
-        machine = self.machines.get(str(self.parent))
-        if machine is not None and machine.is_full and set(mode) & set("wax+"):
-            raise no_space()
-        return super().open(mode, *args, **kwargs)
-
-
 class Machine:
     """The disk of one storage node.
 
@@ -428,7 +413,8 @@ class Machine:
     records: dict[bytes, bytes] | None = None
     """The record in each encrypted value, if machines encrypt."""
 
-    def __init__(self, snapshots: Path) -> None:
+    def __init__(self, name: str) -> None:
+        self.name = name
         self.log: dict[int, LogFile] = {}
         self.held: dict[str, bytes] = {}
         self.store = Store()
@@ -440,18 +426,13 @@ class Machine:
         self.watermarks: Watermarks | None = None
         self.seen_time: SeenTime | None = None
         self.has_gone_back = False
-        self.snapshots = DiskPath(snapshots)
         self.is_full = False
         self.wipes = 0
         self.engine: SimEngine | None = None
         self.may_end_process = False
         self.was_damaged = False
-        self._synced: dict[int, int] = {}  # checksum of content by inode
-        self._durable_names: list[str] = []
         self.flipped: dict[bytes, bytes] = {}  # bad records by their keys
         self._flipped_log: list[tuple[LogFile, int, int]] = []
-        self.snapshots.mkdir(parents=True, exist_ok=True)
-        DiskPath.machines[str(snapshots)] = self
 
     # storagenode.data_directory.DataDirectory
 
@@ -507,26 +488,12 @@ class Machine:
 
     # crashes
 
-    def synced(self, inode: int) -> None:
-        """An fsync of a file or of the directory has ended."""
-        if inode == self.snapshots.stat().st_ino:
-            self._durable_names = sorted(file.name for file in self.snapshots.iterdir())
-        for file in self.snapshots.iterdir():
-            if file.stat().st_ino == inode:
-                self._synced[inode] = zlib.crc32(Path(file).read_bytes())
-
     def crash(self, rng: random.Random) -> None:
         """The machine is gone, its process (told before) with it."""
         crash_log(rng, self.log)
         self.store.crash(rng)
         if self.blobs is not None:
             self.blobs.crash(rng)
-        for file in sorted(self.snapshots.iterdir()):
-            data = Path(file).read_bytes()
-            if self._synced.get(file.stat().st_ino) != zlib.crc32(data):
-                Path(file).write_bytes(data[: rng.randrange(len(data) + 1)])
-            if file.name not in self._durable_names and rng.random() < 0.5:
-                file.unlink()
 
     # damage
 
@@ -540,8 +507,6 @@ class Machine:
         self.peers = b"[]"
         self.start = self.watermarks = self.seen_time = None
         self.has_gone_back = False
-        for file in sorted(self.snapshots.iterdir()):
-            file.unlink()
         self.flipped.clear()
         self._flipped_log.clear()
         self.wipes += 1

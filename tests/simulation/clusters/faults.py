@@ -82,8 +82,6 @@ class Fate:
         for node in self._cluster.nodes:
             node.set_log_share(log_share)
             node.on_sync = self._at_sync
-            if node.is_old:
-                self._world.after(4 * rng.random(), self.upgrade, node)
 
     def _at_sync(self, node: StorageProcess) -> None:
         """A crash just behind a sync of the engine finds steps half done."""
@@ -238,16 +236,6 @@ class Fate:
     def _hold_calls(self) -> None:
         duration = self._world.rng.choice((1.0, 7.0)) * self._world.rng.random()
         self._cluster.network.hold_calls(self._any(self._cluster.admins), duration)
-
-    def upgrade(self, node: StorageProcess) -> None:
-        """A node that knows no shared groups is replaced by one that does, in order or not."""
-        node.is_old = False
-        self._world.stats["upgrades"] += 1
-        if self._world.rng.random() < 0.7:
-            node.stop_planned(lambda: self._later(node))
-        else:
-            node.end(machine=False)
-            self._later(node)
 
     def _regroup(self) -> None:
         """A partition changes its group, as load would make it; often its leader ends in the midst of that."""

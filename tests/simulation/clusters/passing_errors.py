@@ -65,7 +65,7 @@ class PassingErrors(Fate):
     def _drop_cache(self, machine: Machine) -> None:
         for file in machine.log.values():
             if self._unwritten[file].lose(self._world.rng, file.data):
-                self._world.log("LOST WITH THE PAGE CACHE", machine.snapshots.name)
+                self._world.log("LOST WITH THE PAGE CACHE", machine.name)
 
     def patches(self) -> Iterator[Patch]:
         """Yield the calls of the simulated disks that can fail, or that lose what a failed sync has left."""

@@ -3,7 +3,6 @@ the modules beside this one.
 """
 
 import json
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -127,7 +126,6 @@ class StorageProcess(Process):
         initial: The nodes that its command line names.
         is_copy: Whether its disk is a copy of another one.
         refusal: Why it last refused to start as such.
-        is_old: Whether it starts as a release that knows no shared groups.
         scrubs: Whether it compares its replicas with the others' unasked.
     """
 
@@ -136,7 +134,6 @@ class StorageProcess(Process):
     round_trip_ms = 0
 
     is_copy = False
-    is_old = False
     refusal = ""
     archive_backlog_max = 1_000_000
     scrubs = True
@@ -146,7 +143,7 @@ class StorageProcess(Process):
         self.az = az
         self.host = name
         self.own_name = name
-        self.machine = Machine(directory / name)
+        self.machine = Machine(name)
         self.initial: list[InitialNode] = []
         self.on_sync: Callable[[StorageProcess], None] | None = None
         self.files: LogFiles
@@ -201,7 +198,6 @@ class StorageProcess(Process):
             archive_interval_s=ARCHIVE_INTERVAL_S,
             archive_copy_rate=ARCHIVE_COPY_RATE,
             archive_backlog_max=self.archive_backlog_max,
-            no_shared_groups=self.is_old,
             history_days=self.history_days,
             host_name=self.host_name,
             round_trip_ms=self.round_trip_ms,
@@ -397,11 +393,6 @@ class StorageProcess(Process):
     def thread_began(self, args: Any) -> object:
         if _calls(args, "make_durable") or _calls(args, "sync_log"):
             return partial(self.machine.store.settle, self.machine.store.written)
-        if _calls(args, "sync_file") or _calls(args, "sync_directory"):
-            try:
-                return partial(self.machine.synced, os.stat(args[-1]).st_ino)
-            except OSError:
-                return None  # closed under the thread, by a task that was cancelled
         return None
 
     def thread_done(self, args: Any, promise: Any) -> None:

@@ -57,7 +57,6 @@ from tests.simulation.clusters.checks import Checker, check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, Clients, definition
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.drains import Drains
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.feeds import Feeds
@@ -160,8 +159,6 @@ class Run(Preset):
     ) -> None:
         self.world = world
         self.cluster = Cluster(world, directory, site)
-        for node in self.cluster.nodes:
-            node.is_old = world.seed % 5 == 4
         self._has_indexes = world.rng.random() < 0.7
         self.clients = Clients(world, self.cluster.routers, has_indexes=self._has_indexes)
         self.fate = self.fate_class(self.cluster)
@@ -456,7 +453,6 @@ def stage(seed: int, *, is_tracing: bool = False) -> Iterator[tuple[World, Path,
     finally:
         world.end()
         shutil.rmtree(directory, ignore_errors=True)
-        DiskPath.machines.clear()
         collect()
         if was_collecting:
             gc.enable()

@@ -11,7 +11,6 @@ import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from uuid import UUID
 
 from admin.control.access import rotation
@@ -97,7 +96,7 @@ class EncryptedRun(Run):
         self._disabled_at = -math.inf  # when the operator last tried to disable a KMS key
         self._rotated_files = set()  # a node's name, and its key file before a rotation
         for node in self.cluster.nodes:
-            node.is_old, node.encrypts, node.master_keys = False, is_on, self.masters.copy
+            node.encrypts, node.master_keys = is_on, self.masters.copy
         for each in (*self.cluster.routers, *self.cluster.admins):
             each.options = replace(
                 each.options, access=replace(each.options.access, master_keys=self.masters.copy)
@@ -213,7 +212,6 @@ class EncryptedRun(Run):
             "held log": list(machine.held.values()),
             "log": [file.data for file in machine.log.values()],
             "engine": machine.store.durable.values(),
-            "snapshots": [Path(file).read_bytes() for file in machine.snapshots.iterdir()],
             "blob files": machine.blobs.files.values() if machine.blobs else (),
         }
         for place, contents in places.items():

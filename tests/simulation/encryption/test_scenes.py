@@ -111,7 +111,7 @@ def switch_on(cluster):
 
 
 def starts_with_the_key(cluster, node):
-    node.master_keys, node.is_old = [MASTER].copy, False
+    node.master_keys = [MASTER].copy
     node.restart()
 
     def is_encrypted():
@@ -122,15 +122,14 @@ def starts_with_the_key(cluster, node):
 
 
 @pytest.mark.parametrize(
-    ("given", "is_old", "reason"),
+    ("given", "reason"),
     [
-        ([], False, f"under the master key {MASTER.key_id}, and this node has none. Give it"),
-        ([OTHER], False, f"{MASTER.key_id}, and this node has {OTHER.key_id}. Give it"),
-        ([MASTER], True, "Start this node without --data-format-max"),
+        ([], f"under the master key {MASTER.key_id}, and this node has none. Give it"),
+        ([OTHER], f"{MASTER.key_id}, and this node has {OTHER.key_id}. Give it"),
     ],
 )
 def test_a_new_disk_that_would_not_be_under_the_master_key_does_not_join(
-    tmp_path, exits, said, given, is_old, reason
+    tmp_path, exits, said, given, reason
 ):
     with keyed_cluster(tmp_path) as (world, cluster):
         world.run(1.0)
@@ -139,7 +138,7 @@ def test_a_new_disk_that_would_not_be_under_the_master_key_does_not_join(
         node = cluster.nodes[2]
         node.end(machine=True)
         node.machine.wipe()
-        node.master_keys, node.is_old = given.copy, is_old
+        node.master_keys = given.copy
         node.restart()
         assert not world.run(world.now + 10.0, lambda: node.replicas)
         assert set(exits) == {node.name}

@@ -18,7 +18,6 @@ CHOICES = {
     "stop_keys": {
         "SPACING": (1, 3, 16),
         "GAP_BYTES": (0, 2000, UNREACHED),
-        "PLAIN_DELETIONS": (0, 0, 50, UNREACHED),
         "THINNING_STOP_KEYS_MIN": (1, 20),
         "RUN_STOP_KEYS_MAX": (2, 64),
     },

@@ -88,7 +88,7 @@ class Life:
             disk.kill_at(leveldb_engine, "_open_as_it_is", self._history, rng)
         self._engine = engine = self._open(rng)
         self._state = self._history.recover(engine)
-        node = Maintenance(lambda: True, lambda: True, lambda: self._partitions, lambda *_: [GROUP])
+        node = Maintenance(lambda: self._partitions, lambda *_: [GROUP])
         own = (self._write, self._read, self._read_ahead, self._hold_snapshots, self._operate)
         work = [each(self.chance(each.__name__)) for each in (*own, self._end)]
         # Background work flushes so often that it would mostly hide a missing sync.

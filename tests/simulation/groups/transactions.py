@@ -35,10 +35,7 @@ class TransactionsRun(Run):
         wrong = rng.choice((0.0, 0.2, 0.4))
 
         def guess(*arguments: Any) -> bool:
-            is_worth = worth_trying(*arguments)
-            if rng.random() >= wrong:
-                return is_worth
-            return not is_worth and not any(node.is_old for node in self.cluster.nodes)
+            return worth_trying(*arguments) != (rng.random() < wrong)
 
         yield JointRoutes, "is_worth_trying", guess
         yield from super().patches()
@@ -47,9 +44,6 @@ class TransactionsRun(Run):
         world, rng = self.world, self.world.rng
         transactors = self.transactors = SimulatedTransactions(self.cluster, self.clients)
         self.reader.is_on = False
-        for node in self.cluster.nodes:
-            if node.is_old:
-                world.after(2 * rng.random(), self.fate.upgrade, node)
         world.after(1.0, transactors.begin)
         world.run(1.0 + CALM_S)
         rates, faults = zip(*self.fate.kinds(), strict=True)

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
@@ -21,5 +20,4 @@ def calm_cluster(directory: Path, jitter_s: float) -> Iterator[tuple[World, Clus
         yield world, cluster
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()

@@ -17,7 +17,6 @@ from datamodel.metrics.series import CONSUMED_WRITES, of_table
 from runtime.history import journal, recorder, table
 from runtime.history.journal import Journal
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
@@ -155,7 +154,6 @@ def simulate(seed: int, directory: Path) -> None:
         Scene(world, directory).play()
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()
 
 

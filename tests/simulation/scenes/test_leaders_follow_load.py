@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import REGION, StorageProcess
 from tests.simulation.clusters.workload import collect
@@ -93,5 +92,4 @@ def test_leaders_follow_load(tmp_path, seed):
         assert load.statuses.keys() == {200}
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()

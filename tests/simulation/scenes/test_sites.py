@@ -17,7 +17,6 @@ from runtime.process.own_cluster import naming_cluster
 from tests.simulation.clusters.checks import check_histories
 from tests.simulation.clusters.clients import Clients, definition
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import collect
@@ -177,7 +176,6 @@ def sites(
             yield Sites(world, cluster, leases)
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()
 
 

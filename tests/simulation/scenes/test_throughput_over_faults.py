@@ -5,7 +5,6 @@ from typing import Any
 
 from datamodel.catalog.rows import CATALOG_GROUP
 from tests.simulation.clusters.cluster import Cluster
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import RouterProcess, StorageProcess
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
@@ -93,5 +92,4 @@ def test_the_limit_holds_over_a_change_of_the_catalogs_leader(tmp_path):
             assert load.codes.keys() == {"ProvisionedThroughputExceededException"}
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()

@@ -30,7 +30,6 @@ from storagenode.groups import restarts
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.fake_http import FakeServer, Step
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
@@ -291,5 +290,4 @@ def staged_scene(
             yield scene
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()

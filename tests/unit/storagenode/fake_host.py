@@ -110,9 +110,16 @@ def _raise(error):
 
 
 def make_node(
-    engine, host, directory, *, peers=None, receiver=None, spawn=None, on_engine_failure=_raise
+    engine,
+    host,
+    *,
+    migrate=lambda living: None,
+    peers=None,
+    receiver=None,
+    spawn=None,
+    on_engine_failure=_raise,
 ):
-    environment = FakeEnvironment()
+    environment, spawn = FakeEnvironment(), spawn or (lambda work: None)
     apply_round = ApplyRound(engine, lambda error: None)
     host.round = apply_round
     node = Node(
@@ -124,9 +131,9 @@ def make_node(
         peers
         or make_peers([Peer(f"node-{n}", f"n{n}", f"az{n}", f"127.0.0.1:{n}") for n in (2, 3)]),
         lambda: 1_000_000,
-        directory,
+        migrate,
         receiver,
-        spawn or (lambda work: None),
+        spawn,
         vector_bytes_max=1 << 30,
         on_engine_failure=on_engine_failure,
     )

@@ -4,19 +4,14 @@ import asyncio
 import threading
 from types import SimpleNamespace
 
-import pytest
-
 from proto.wire.feed_messages import StreamRule, TableRules
 from storagenode.attention.changes import Changes
-from storagenode.data_directory import Identity
 from storagenode.engines.bulk_reads import PacedReads
 from storagenode.engines.bulk_writes import write_paced
 from storagenode.engines.memory_engine import MemoryEngine
-from storagenode.joining.presence import Presence
 from storagenode.replicas.leading.leadership import BATCH_READ_BYTES_MAX
 from storagenode.replicas.leftovers import STEPS_PER_ROUND_MAX, Leftovers
 from storagenode.replicas.log_entries import decode_entry
-from storagenode.snapshots import staging_files
 from storagenode.workers.streams import retention, trimming
 from tests.support.partition import World, delete, put
 from tests.unit.storagenode.feed.test_consumers import Trimming
@@ -85,19 +80,6 @@ def test_bulk_reads_run_in_a_thread_and_one_step_at_a_time():
     assert threading.get_ident() not in readers
 
 
-def test_a_snapshot_is_freed_in_pieces_unless_it_has_another_name(tmp_path, monkeypatch):
-    monkeypatch.setattr(staging_files, "FREE_STEP_BYTES", 4)
-    for other_name, left in ((None, 2), (tmp_path / "copy", 10)):
-        file = tmp_path / "file"
-        file.write_bytes(b"0123456789")
-        if other_name:
-            other_name.hardlink_to(file)
-        with file.open("r+b") as held, file.open("rb") as watched:
-            file.unlink()
-            staging_files._free(held)
-            assert len(watched.read()) == left
-
-
 def test_the_age_of_a_streams_records_is_found_by_bisection(monkeypatch):
     kept = Trimming(STREAMED)
     for number in range(256):
@@ -148,35 +130,3 @@ def test_leftovers_are_deleted_in_rounds_that_go_on_where_the_last_one_stopped()
     assert rounds == [True, False, False]
     assert list(engine.iterate(b"k", b"l")) == []
     assert starts == sorted(set(starts))
-
-
-def test_a_large_snapshot_loses_its_name_at_once(tmp_path, monkeypatch):
-    monkeypatch.setattr(staging_files, "LARGE_FILE_BYTES", 1)
-    file = staging_files.staging_file(tmp_path, 7)
-    file.write_bytes(b"large")
-    for _ in range(2):
-        staging_files.forget_file(file)
-        assert not file.exists()
-
-
-@pytest.mark.parametrize(
-    ("version", "format_max", "stored"),
-    [(1, 3, [3]), (2, 3, [3]), (2, 2, []), (1, 1, []), (3, 1, [])],
-)
-def test_stop_keys_need_format_3_which_an_operator_can_hold_back(version, format_max, stored):
-    identity, seen = Identity(version=version, node_id="n.a", name="n", az="az1"), []
-    disk_answers = threading.Event()
-
-    def store(identity):
-        assert disk_answers.wait(10)
-        seen.append(identity)
-
-    async def first_deletions():
-        answers = [presence.use_stop_keys(), presence.use_stop_keys()]
-        disk_answers.set()
-        return answers
-
-    presence = Presence(identity, store, format_max=format_max)
-    assert asyncio.run(first_deletions()) == [version == 3] * 2, "none before it is durable"
-    assert presence.use_stop_keys() == (3 in (version, format_max))
-    assert [each.version for each in seen] == stored

@@ -47,7 +47,6 @@ class Rig:
         self.node = make_node(
             self.engine,
             self.host,
-            tmp_path,
             receiver=SimpleNamespace(fetch=fetch),
             spawn=self.work.append,
         )

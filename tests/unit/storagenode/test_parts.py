@@ -393,7 +393,7 @@ class InstantLog:
 
 def test_metrics_are_read_when_asked_for(tmp_path):
     engine, host = MemoryEngine(), FakeHost()
-    node = make_node(engine, host, tmp_path)
+    node = make_node(engine, host)
     world = World()
     node.replicas[7] = world.replica
     world.lead()
@@ -425,7 +425,7 @@ def test_metrics_are_read_when_asked_for(tmp_path):
 
 def test_counters_keep_what_closed_replicas_have_counted(tmp_path):
     engine, host = MemoryEngine(), FakeHost()
-    node = make_node(engine, host, tmp_path, spawn=lambda work: work.close())
+    node = make_node(engine, host, spawn=lambda work: work.close())
     checkpoints = Checkpoints(engine, node.round, list, lambda: 0.0)
     registry = CollectorRegistry()
     measured = MeasuredLog(InstantLog(), lambda: 0.0)
@@ -511,7 +511,7 @@ def test_a_node_may_open_as_many_files_as_it_wants_and_is_allowed(monkeypatch, h
 
 def test_a_node_tells_by_itself_that_it_lags_and_whether_it_knows_a_leader(tmp_path):
     engine, world = MemoryEngine(), World()
-    node = make_node(engine, FakeHost(), tmp_path)
+    node = make_node(engine, FakeHost())
     node.replicas[7] = world.replica
     checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None), list, lambda: 0.0)
     registry = CollectorRegistry()

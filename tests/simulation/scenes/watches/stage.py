@@ -16,7 +16,6 @@ from router.transports.grpc_calls.execution import Executor
 from router.transports.grpc_calls.following import watch
 from tests.simulation import parts
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import ErrorLog, World
@@ -200,5 +199,4 @@ def staged(directory, seed=2, *, is_calm=True):
                 stage.run(0.1)
     finally:
         world.end()
-        DiskPath.machines.clear()
         collect()

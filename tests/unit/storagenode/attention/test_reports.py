@@ -26,7 +26,7 @@ class Rig:
         self.host = FakeHost()
         self.peers = make_peers([Peer("node-2", "n2", "az2", "old:1")])
         self.node = make_node(
-            MemoryEngine(), self.host, None, peers=self.peers, spawn=lambda work: work.close()
+            MemoryEngine(), self.host, peers=self.peers, spawn=lambda work: work.close()
         )
         self.host.when_durable = lambda function: function()
         for group in GROUPS:

@@ -35,15 +35,13 @@ def disk_bytes(path: Path, suffix: str) -> int:
 
 
 @asynccontextmanager
-async def maintained(path: Path, monkeypatch, *, may_write=lambda: True, **options):
+async def maintained(path: Path, monkeypatch, **options):
     """An engine with its background work, which polls quickly."""
     for module, name in ((engine, "POLL_S"), (engine, "REMOVAL_POLL_S"), (collector, "QUIET_S")):
         monkeypatch.setattr(module, name, 0.01)
     monkeypatch.setattr(mover, "REST_FACTOR", 0)
     with closing(open_engine(path, **{"memory_mb": 256, "blobs_from_mb": 1, **options})) as opened:
-        work = opened.maintenance(
-            Maintenance(lambda: True, may_write, lambda: [ALL], lambda *_: ())
-        )
+        work = opened.maintenance(Maintenance(lambda: [ALL], lambda *_: ()))
         tasks = [asyncio.create_task(each) for each in work]
         yield opened
         assert not any(task.done() for task in tasks)
@@ -84,13 +82,11 @@ def test_older_data_is_converted_and_garbage_gives_its_space_back(tmp_path, monk
         assert list(again.iterate(*ALL)) == pairs[::3]
 
 
-@pytest.mark.parametrize("reason", ["format", "small", "compression", "full disk"])
+@pytest.mark.parametrize("reason", ["small", "compression", "full disk"])
 def test_values_stay_in_leveldb(tmp_path, monkeypatch, caplog, reason):
     pairs = pairs_of(500, 4000)
     write_old_format(tmp_path, pairs)
-    asked = []
     options = {
-        "format": {"may_write": lambda: asked.append(True) or False},
         "small": {"blobs_from_mb": 3},
         "compression": {"compression": "snappy"},
     }.get(reason, {})
@@ -110,7 +106,6 @@ def test_values_stay_in_leveldb(tmp_path, monkeypatch, caplog, reason):
             assert list(opened.iterate(*ALL)) == pairs
 
     asyncio.run(run())
-    assert bool(asked) == (reason == "format")
     assert not (tmp_path / "blobs").exists()
 
 

@@ -10,12 +10,12 @@ from storagenode.engines.opening import open_engine
 
 
 @pytest.mark.parametrize(
-    ("size_bytes", "is_allowed", "files"),
+    ("size_bytes", "is_maintained", "files"),
     [(1 << 20, True, 1), ((1 << 20) - 1, True, 0), (1 << 20, False, 0)],
 )
-def test_an_announced_range_writes_large_values_once(tmp_path, size_bytes, is_allowed, files):
+def test_an_announced_range_writes_large_values_once(tmp_path, size_bytes, is_maintained, files):
     with closing(open_engine(tmp_path, memory_mb=16, blobs_from_mb=1)) as engine:
-        for work in engine.maintenance(Maintenance(bool, lambda: is_allowed, list, lambda *_: ())):
+        for work in engine.maintenance(Maintenance(list, lambda *_: ())) if is_maintained else ():
             work.close()
         engine.expect(b"da", b"dm", size_bytes)
         engine.expect(b"dc", b"dz", size_bytes)  # it overlaps, and is passed over

@@ -6,7 +6,6 @@ from itertools import count, pairwise
 
 import pytest
 
-from runtime.process.leveldb_binding import plyvel
 from storagenode.engines import stop_keys
 from storagenode.engines.bulk_writes import STEP_BYTES, deletion_steps, write_paced
 from storagenode.engines.leveldb_engine import LevelEngine
@@ -21,16 +20,13 @@ def key(number):
     return b"d%06d" % number
 
 
-def open_engine(path, may_write=lambda: True):
+def open_engine(path):
     """An engine whose clock runs so fast that a walk pauses at every second stop key."""
-    engine = LevelEngine(path, now=count().__next__)
-    engine._stop_keys.allow(may_write)
-    return engine
+    return LevelEngine(path, now=count().__next__)
 
 
 @pytest.fixture
-def engine(tmp_path, monkeypatch):
-    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
+def engine(tmp_path):
     opened = open_engine(tmp_path / "engine")
     yield opened
     opened.close()
@@ -109,10 +105,7 @@ def test_thinning_spares_a_key_that_was_written_again(engine):
     assert stored_stop_keys(engine) == []
 
 
-def test_stop_keys_of_an_earlier_process_are_hidden_and_thinned_once_a_cursor_met_them(
-    tmp_path, monkeypatch
-):
-    monkeypatch.setattr(stop_keys, "PLAIN_DELETIONS", 0)
+def test_stop_keys_of_an_earlier_process_are_hidden_and_thinned_once_a_cursor_met_them(tmp_path):
     first = open_engine(tmp_path)
     bury(first, range(200))
     first.close()
@@ -122,15 +115,6 @@ def test_stop_keys_of_an_earlier_process_are_hidden_and_thinned_once_a_cursor_me
     asyncio.run(second.thin_stop_keys())
     assert stored_stop_keys(second) == []
     second.close()
-
-
-@pytest.mark.parametrize(("deletions", "may_write"), [(KEYS, True), (3 * KEYS, False)])
-def test_few_deletions_or_an_older_format_leave_no_stop_key(tmp_path, deletions, may_write):
-    engine = open_engine(tmp_path, lambda: may_write)
-    bury(engine, range(deletions))
-    engine.close()
-    with plyvel().DB(str(tmp_path)) as plain:
-        assert list(plain) == []
 
 
 def test_a_stop_key_stays_where_its_neighbours_are_far_apart():

@@ -34,7 +34,7 @@ class Rig:
         self.presence.link = self.presence.metrics = "h:1"
         self.host = FakeHost()
         self.peers = make_peers()
-        self.node = make_node(MemoryEngine(), self.host, tmp_path, peers=self.peers)
+        self.node = make_node(MemoryEngine(), self.host, peers=self.peers)
         self.work = []
         self.asked = []
         self.joining = Joining(

@@ -54,7 +54,6 @@ class Rig:
         self.node = make_node(
             self.engine,
             self.host,
-            tmp_path,
             peers=self.peers,
             receiver=self,
             spawn=lambda work: self.tasks.append(asyncio.ensure_future(work)),

@@ -29,7 +29,7 @@ class Machine:
         peers = make_peers([Peer(n, n, "az", f"{n}:1", f"{n}:2") for n in NAMES])
         # (make_peers never knows itself as node-1: the address book has all others.)
         peers._book = {n: Peer(n, n, "az", f"{n}:1", f"{n}:2") for n in NAMES}
-        self.node = make_node(self.engine, self.host, directory, peers=peers)
+        self.node = make_node(self.engine, self.host, peers=peers)
         self.tasks = []
         self.time = 0.0
         self.scrubber = Scrubber(

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+from contextlib import aclosing
 
 import msgspec
 import pytest
@@ -40,10 +41,8 @@ def encrypting(tables=None, secrets=None):
     return cipher
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_snapshot_carries_items_feed_and_state(tmp_path, is_older):
+def test_a_snapshot_carries_items_feed_and_state(tmp_path):
     rig = Transfers(tmp_path, filled(feed=True), filled("xby", feed=True))
-    rig.wire.is_older = is_older
     assert rig.fetch()
     assert rig.checkpoint[0] == rig.source.replica.applied_index
     assert rig.receiver.received == rig.senders[2].sent == 1
@@ -115,11 +114,10 @@ def test_records_under_a_table_key_are_compared_and_never_travel_plain(tmp_path,
 
 
 @pytest.mark.parametrize("cut", [2, 6, 10])
-@pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize("receiver_dies", [False, True])
-def test_a_transfer_that_was_cut_goes_on_where_it_stopped(tmp_path, cut, is_older, receiver_dies):
+def test_a_transfer_that_was_cut_goes_on_where_it_stopped(tmp_path, cut, receiver_dies):
     rig = Transfers(tmp_path, filled())
-    rig.wire.is_older, before = is_older, records(rig.source.engine)
+    before = records(rig.source.engine)
     assert not rig.fetch(cut_after=cut)
     rig.source.written(put("b"), put("l"))  # the group goes on; the snapshot does not
     if receiver_dies:
@@ -140,18 +138,17 @@ def test_a_transfer_that_is_cut_again_and_again_ends(tmp_path):
     assert rig.wire.items == len(KEYS)
 
 
-@pytest.mark.parametrize("why", ["restarted", "timed out", "gone", "down", "damaged", "older"])
+@pytest.mark.parametrize("why", ["restarted", "timed out", "gone", "down", "damaged"])
 def test_another_snapshot_brings_only_what_has_changed_since(tmp_path, why):
     first = filled()
     rig = Transfers(tmp_path, first)
-    rig.wire.is_older = why == "older"
     assert not rig.fetch(cut_after=7)
-    rig.wire.is_older, rig.source = False, filled()
+    rig.source = filled()
     rig.add(3, rig.source)
     for world in (first, rig.source):
         world.written(put("c"), delete("d"))
     match why:
-        case "restarted" | "older":
+        case "restarted":
             rig.add(2, first)
         case "timed out":
             first.environment.advance(HELD_S + 1)
@@ -259,12 +256,10 @@ def flip(chunk):
     chunk.crc32 ^= 1
 
 
-@pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize("at", [0, 2])
 @pytest.mark.parametrize("damage", [flip, lambda chunk: [], lambda chunk: [chunk, chunk]])
-def test_damage_on_the_way_is_refused_and_not_met_again(tmp_path, damage, at, is_older):
+def test_damage_on_the_way_is_refused_and_not_met_again(tmp_path, damage, at):
     rig, numbers = Transfers(tmp_path, filled("bcd")), iter(range(100))
-    rig.wire.is_older = is_older
     rig.wire.on_chunk = lambda chunk: damage(chunk) if next(numbers) == at else None
     assert not rig.fetch()
     assert not rig.replica.status.serves
@@ -334,23 +329,34 @@ def test_a_silent_sender_is_given_up(tmp_path, monkeypatch, caplog):
     assert rig.fetch()
 
 
+async def whole(sender, replica):
+    """Yield what a blank receiver gets: a head, and then all records."""
+    request = control_pb2.FetchSnapshotRequest(group=7)
+    for _ in range(2):
+        async with aclosing(stream(sender, replica, request)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+        request = control_pb2.FetchSnapshotRequest(
+            group=7, snapshot_id=chunk.head.snapshot_id, upto_key=b"\xff"
+        )
+
+
 def test_held_snapshots_are_limited_and_the_longest_idle_is_evicted():
     world = filled("bc")
     sender = sender_of(world, 0)
-    request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
-        streams = [stream(sender, world.replica, request) for _ in range(HELD_MAX)]
+        streams = [whole(sender, world.replica) for _ in range(HELD_MAX)]
         heads = [(await anext(each)).head.snapshot_id for each in streams]
         assert len(set(heads)) == HELD_MAX
-        more = stream(sender, world.replica, request)
+        more = whole(sender, world.replica)
         with pytest.raises(Busy):
             await anext(more)
         for number in (3, 5):
             world.environment.advance(1)
             await streams[number].aclose()
         assert sender.held == HELD_MAX
-        fresh = stream(sender, world.replica, request)
+        fresh = whole(sender, world.replica)
         await anext(fresh)
         assert sender.held == HELD_MAX
         # The third was idle for longer, and is gone; the fifth is still there to be gone on with.
@@ -373,11 +379,11 @@ def test_held_snapshots_are_limited_and_the_longest_idle_is_evicted():
 def test_the_snapshots_of_a_replica_are_released_when_it_closes(tmp_path):
     world, other = filled(), filled()
     rig = Transfers(tmp_path, world)
-    sender, request = rig.senders[2], control_pb2.FetchSnapshotRequest(group=7)
+    sender = rig.senders[2]
 
     async def run():
-        idle, busy = (stream(sender, world.replica, request) for _ in range(2))
-        kept = stream(sender, other.replica, request)
+        idle, busy = (whole(sender, world.replica) for _ in range(2))
+        kept = whole(sender, other.replica)
         for each in (idle, busy, kept):
             await anext(each)
         await idle.aclose()
@@ -396,22 +402,21 @@ def test_the_snapshots_of_a_replica_are_released_when_it_closes(tmp_path):
 def test_a_receiver_that_takes_nothing_is_evicted():
     world = filled()
     sender = sender_of(world, 0)
-    request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
-        streams = [stream(sender, world.replica, request) for _ in range(HELD_MAX)]
+        streams = [whole(sender, world.replica) for _ in range(HELD_MAX)]
         for each in streams:
             await anext(each)
         world.environment.advance(SILENT_S + 1)
         for each in streams[1:]:
             await anext(each)
-        more = stream(sender, world.replica, request)
+        more = whole(sender, world.replica)
         await anext(more)
         assert sender.held == HELD_MAX
         with pytest.raises(Busy):  # it comes back to life: it may begin anew
             await anext(streams[0])
         with pytest.raises(Busy):
-            await anext(stream(sender, world.replica, request))
+            await anext(whole(sender, world.replica))
         for each in (*streams, more):
             await each.aclose()
         assert sender.held == HELD_MAX
@@ -429,10 +434,9 @@ def test_streams_of_a_node_share_its_rate(monkeypatch):
     monkeypatch.setattr(asyncio, "sleep", sleep)
     monkeypatch.setattr(bulk_reads, "REST_FACTOR", 0)
     sender = sender_of(world, 1000)
-    request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
-        streams = [stream(sender, world.replica, request) for _ in range(2)]
+        streams = [whole(sender, world.replica) for _ in range(2)]
         for each in streams:
             await anext(each)
             await anext(each)

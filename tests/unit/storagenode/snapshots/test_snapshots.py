@@ -35,6 +35,9 @@ from tests.unit.storagenode.snapshots.transfers import (
     records,
 )
 
+GUARD = b"\x92\xa8in-place\x90"
+"""What the previous release must find beside the note of a copy."""
+
 
 class Journal(MemoryEngine):
     """Knows at each step what a power cut may leave: what is synced, and any of the other batches."""
@@ -85,9 +88,7 @@ def split(world, at, node_id="elsewhere"):
     world.group.commit()
 
 
-@pytest.mark.parametrize(
-    "kind", ["blank", "stale", "rare syncs", "few differences", "older sender"]
-)
+@pytest.mark.parametrize("kind", ["blank", "stale", "rare syncs", "few differences"])
 def test_a_power_cut_at_any_step_leaves_one_state_or_none_and_the_copy_ends(
     tmp_path, monkeypatch, kind
 ):
@@ -100,7 +101,6 @@ def test_a_power_cut_at_any_step_leaves_one_state_or_none_and_the_copy_ends(
     if kind == "blank":
         rig.engine = EncryptingEngine(Journal(), DiskCipher())
         rig.start()
-    rig.wire.is_older = kind == "older sender"
     rig.source.written(put("b"), delete("d"))
     old, before, seen = records(rig.engine), rig.checkpoint, set()
     for _ in power_cuts(rig, rig.fetch):
@@ -111,7 +111,7 @@ def test_a_power_cut_at_any_step_leaves_one_state_or_none_and_the_copy_ends(
         assert rig.checkpoint == before, "the log has acknowledged a state that the disk lacks"
         if rig.replica.status.is_overwritten:
             seen.add("none")
-            assert bool(rig.engine.get(group_key(INSTALLING, 7))) is (kind != "blank")
+            assert rig.engine.get(group_key(INSTALLING, 7)) == GUARD
         else:
             seen.add("old")
             assert records(rig.engine) == old
@@ -323,16 +323,16 @@ def test_a_deletion_that_a_crash_brings_back_spares_a_joining_replica(tmp_path, 
     assert rig.fetch()
 
 
-def opened(engine, directory, spawn):
+def opened(engine, spawn):
     host = FakeHost(())
-    node = make_node(engine, host, directory, spawn=spawn)
+    node = make_node(engine, host, spawn=spawn)
     node.open_replica(GroupId(7), ReplicaId(1), MEMBERS, fresh_state(), campaign=False)
     return node, host
 
 
-def test_a_closed_replica_leaves_the_log_only_when_the_engine_durably_says_so(tmp_path):
+def test_a_closed_replica_leaves_the_log_only_when_the_engine_durably_says_so():
     engine = MemoryEngine()
-    node, host = opened(engine, tmp_path, lambda work: work.close())
+    node, host = opened(engine, lambda work: work.close())
     replica, seen = node.replicas[7], []
     engine.sync_log = lambda: seen.append((list(host.removed), replica.status.is_installing))
     asyncio.run(host.complete(node.close_replica(GroupId(7))))

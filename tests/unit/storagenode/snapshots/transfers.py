@@ -16,6 +16,7 @@ from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import APPLIED, COPYING, INSTALLING
 from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.migrations.steps import migrate_engine
 from storagenode.replicas.log_entries import encode_state
 from storagenode.serving.control_service import ControlService
 from storagenode.snapshots.snapshot_receiving import SnapshotReceiver
@@ -77,7 +78,6 @@ class Wire:
         requests: What was asked, of whom.
         cut_after: Chunks until the link breaks once, None for never.
         on_chunk: Called with each chunk on its way. If it returns a list, that arrives instead.
-        is_older: Whether senders ignore what release 0.17.5 does not know of a request.
         items: How often an item's body has travelled.
     """
 
@@ -86,7 +86,6 @@ class Wire:
         self.requests = []
         self.cut_after = None
         self.on_chunk = lambda chunk: None
-        self.is_older = False
         self.items = 0
 
     def __call__(self, address, options=()):
@@ -98,8 +97,6 @@ class Wire:
     async def stream(self, address, request):
         request = control_pb2.FetchSnapshotRequest.FromString(request.SerializeToString())
         self.requests.append((address, request))
-        for name in ("compares", "upto_key", "fingerprints") if self.is_older else ():
-            request.ClearField(name)
         if address not in self.services:
             raise failure(grpc.StatusCode.UNAVAILABLE, "nobody there")
         async for chunk in self.services[address].FetchSnapshot(request, self):
@@ -183,7 +180,7 @@ class Transfers:
         self.node = make_node(
             engine,
             self.host,
-            self.directory,
+            migrate=partial(migrate_engine, engine, self.directory, self.work.append),
             peers=peers,
             receiver=self.receiver,
             spawn=self.work.append,
