@@ -134,6 +134,20 @@ def keyed_reads(where: ConditionTree, schema: KeySchema) -> tuple[KeyedRead, ...
     return tuple(reads)
 
 
+def has_common_partitions(
+    where: ConditionTree | None, reads: Sequence[KeyedRead], schema: KeySchema
+) -> bool:
+    """Whether the reads of a clause have one partition key, or those of one IN outside of every OR."""
+    pending = [where]
+    while pending:
+        term = pending.pop()
+        if isinstance(term, And):
+            pending += term.terms
+        elif isinstance(term, In) and term.operand == Path((schema.partition_name,)):
+            return True
+    return all(read.partition == reads[0].partition for read in reads)
+
+
 def check_as_queries(reads: Sequence[KeyedRead], schema: KeySchema) -> None:
     """Refuse a SELECT of which Query would refuse every read: for a key's size, or for a key in its filter.
 

@@ -20,7 +20,7 @@ from datamodel.partiql import (
     plan_keys,
     whole_key,
 )
-from datamodel.partiql.key_conditions import check_as_queries
+from datamodel.partiql.key_conditions import check_as_queries, has_common_partitions
 from datamodel.partiql.key_plan import OVERLAP
 from datamodel.partiql.statements import Column
 from router.paging.index_reads import (
@@ -104,6 +104,8 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
     keys.check_no_overlap(entry.table_id)
     order, reverse = _order_of(statement, keys, target.schema)
     check_as_queries(keys.keyed_reads, target.schema)
+    if has_common_partitions(statement.where, keys.keyed_reads, target.schema):
+        _check_filter(keys, target)
     request, fetch = _page_request(statement.columns, keys, target, options, reverse)
     if keys.is_scan:
         ranges = [table_range(entry.table_id, target.number)]
@@ -189,7 +191,6 @@ def _page_request(
         filter_text = writer.condition(keys.filter)
         item_filter = parse_condition(filter_text, writer.names, "FilterExpression")
     if target.projected is not None:
-        _check_filter(keys, target)
         check_global_projection(target, roots)
         fetch = not target.projected.issuperset(roots)
         if not fetch and keys.filter is not None:
@@ -228,7 +229,7 @@ def _columns_to_pick(
 def _check_filter(keys: KeyPlan, target: ReadTarget) -> None:
     """Refuse a SELECT of which every keyed read filters on an attribute that the index does not project.
 
-    In any other SELECT such attributes count as absent.
+    That is on record only for reads with common partition keys. Elsewhere such attributes count as absent.
     """
     projected = target.projected
     if projected is None or not keys.keyed_reads:

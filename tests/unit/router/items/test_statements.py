@@ -571,7 +571,6 @@ def test_a_token_belongs_to_what_is_read(indexed):
         ("w = 'far' AND pk = 'o'", "w"),
         ("(pk = 'o' AND n > 1) AND (w = 'far' AND v = 'x')", "w"),
         ("pk IN ['o', 'p'] AND w IN ['far']", "w"),
-        ("(pk = 'o' OR pk = 'p') AND w = 'far'", "w"),
         ("pk = 'o' AND n BETWEEN 1 AND 9 AND begins_with(w.a, 'far') AND u = 1", "w, u"),
         ("pk = 'o' AND w IS MISSING", "w"),
         ("pk = 'o' AND w IS NOT MISSING", "w"),
@@ -599,6 +598,7 @@ ALL = "o0 o1 o2 o3 p0 p1 p2 p3"
         ("w IS MISSING AND n = 9", "o0 p0", ""),
         ("size(w) = 3 OR w.a.b = 1 OR contains(w, 'f') OR w IN ['far', v]", "", ALL),
         ("pk = 'o' AND w = 'far' OR pk = 'p'", "p0 p1 p2 p3", ALL),
+        ("(pk = 'o' OR pk = 'p') AND w = 'far'", "", ALL),
         ("pk = 'o' AND n <> 77 AND w = 'far'", "", "o0 o1 o2 o3"),
     ],
 )
