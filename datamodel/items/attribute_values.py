@@ -56,9 +56,13 @@ _BOOLEAN_WORDS: Final = {
     "TRUE": True,
     "1": True,
     "YES": True,
+    "T": True,
+    "Y": True,
     "FALSE": False,
     "0": False,
     "NO": False,
+    "F": False,
+    "N": False,
 }
 
 # By the length of the padding, the characters that may precede it: those whose unused bits are zero.

@@ -48,7 +48,11 @@ from router.tables.lookup import authorise_table, find_table, known_table
 _OPERATION: Final = "BatchExecuteStatement"
 _INTERNAL: Final = "InternalServerError"
 # The service finds these only when it executes a statement, so their outcomes name the table.
-_KEY_TOO_LONG: Final = (PARTITION_KEY_TOO_LONG, SORT_KEY_TOO_LONG)
+_FOUND_LATE: Final = (
+    PARTITION_KEY_TOO_LONG,
+    SORT_KEY_TOO_LONG,
+    "One or more parameter values were invalid: Cannot update attribute ",
+)
 # The error code that a statement's outcome shows for each exception. Any other is an internal error.
 _CODES: Final = {
     AccessDeniedError.code: "AccessDenied",
@@ -190,7 +194,7 @@ class _Batch:
             if isinstance(outcome, OverloadError):
                 self._busy.append(self._entries.get(statement.table))
             asked = part.table_name
-            if isinstance(outcome, ValidationError) and outcome.message in _KEY_TOO_LONG:
+            if isinstance(outcome, ValidationError) and outcome.message.startswith(_FOUND_LATE):
                 asked = (
                     self._entries[statement.table].name
                     if statement.table in self._entries
