@@ -1,6 +1,6 @@
 """The SearchConditionExpression of SearchVectors: equalities joined by AND.
 
-Source: the text for other comparators as observed on the service. The others are not on record.
+Source: texts as observed on the service, but for that of other operands, which is not on record.
 """
 
 from collections.abc import Iterator, Mapping
@@ -50,6 +50,10 @@ def _equalities(tree: ConditionTree) -> Iterator[tuple[str, str]]:
             "=", Value(value), Path([str(name)])
         ):
             yield name, value
+        case Comparison("=", Path([_, _, *_]), _) | Comparison("=", _, Path([_, _, *_])):
+            raise ValidationError(
+                f"Invalid {_KIND}: {_KIND} cannot have conditions on nested attributes"
+            )
         case Comparison("="):
             raise ValidationError(
                 f"Invalid {_KIND}: A condition must compare a top-level attribute with a value"

@@ -3,8 +3,7 @@
 An item holds a vector as a list of numbers. An entry holds it under the same name as a binary value of
 little-endian 32-bit floats. These bytes are stored, so the form may not change.
 
-Source: texts as measured on the service by the authors of ExtendDB in August 2026. None is on record for a zero
-vector.
+Source: texts as measured on the service by the authors of ExtendDB in August 2026.
 """
 
 import struct
@@ -78,12 +77,12 @@ def pack(numbers: Sequence[AttributeValue]) -> bytes | None:
 
 
 def has_distance(vector: bytes, distance: DistanceFunction) -> bool:
-    """Whether the distance to a packed vector is defined. The zero vector has no cosine."""
+    """Whether the distance to a packed vector is defined. The zero vector has no cosine, and so gets no entry."""
     return distance != "COSINE" or any(each for (each,) in struct.iter_unpack("<f", vector))
 
 
 def vector_of(item: Mapping[str, AttributeValue], spec: VectorSpec) -> bytes | None:
-    """Return an item's packed vector; None if it has none that the index accepts."""
+    """Return an item's packed vector; None if it has none that the index can hold."""
     numbers = item.get(spec.attribute, {}).get("L", ())
     vector = pack(numbers) if len(numbers) == spec.dimensions else None
     return vector if vector is not None and has_distance(vector, spec.distance) else None
@@ -115,14 +114,14 @@ def check_vectors(
         spec = index.vector
         if spec is None:
             continue
-        if spec.attribute in item and vector_of(item, spec) is None:
-            raise ValidationError(f"{_fault(item[spec.attribute], spec)}. IndexName: {index.name}")
+        if spec.attribute in item and (fault := _fault(item[spec.attribute], spec)):
+            raise ValidationError(f"{fault}. IndexName: {index.name}")
         for name, kind in (*index.partition_keys, *spec.filters):
             if name in item:
                 _check_scalar(index, name, kind, item[name])
 
 
-def _fault(value: AttributeValue, spec: VectorSpec) -> str:
+def _fault(value: AttributeValue, spec: VectorSpec) -> str | None:
     name = spec.attribute
     if "L" not in value:
         return (
@@ -130,6 +129,8 @@ def _fault(value: AttributeValue, spec: VectorSpec) -> str:
         )
     if (count := len(value["L"])) != spec.dimensions:
         return f"{_NOT_VALID} Invalid size for parameter {name}, Expected: {spec.dimensions}, Actual: {count}"
+    if pack(value["L"]) is not None:
+        return None
     for at, each in enumerate(value["L"]):
         if "N" not in each:
             return (
@@ -141,7 +142,7 @@ def _fault(value: AttributeValue, spec: VectorSpec) -> str:
                 f"{_NOT_VALID} Invalid value for parameter {name}[{at}], Value: "
                 f"{Decimal(each['N']).normalize()} is outside valid range [-3.4028235E38, 3.4028235E38]"
             )
-    return f"{_INVALID}. Invalid value for parameter {name}, a zero vector has no COSINE distance"
+    raise AssertionError("a list that cannot be packed has an element that cannot")
 
 
 def _check_scalar(index: CheckedIndex, name: str, kind: str, value: AttributeValue) -> None:

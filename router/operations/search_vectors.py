@@ -5,6 +5,7 @@ kept as ranges of keys, so a split meanwhile neither hides nor repeats an entry.
 fails.
 """
 
+import struct
 from collections import deque
 from collections.abc import Mapping
 from functools import partial
@@ -20,10 +21,18 @@ from datamodel.expressions import (
 )
 from datamodel.expressions.conditions import NO_USAGE
 from datamodel.expressions.search_conditions import parse_search_condition
-from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.attribute_values import AttributeValue, type_of
 from datamodel.items.global_indexes import GlobalIndex, searched_range
 from datamodel.items.items import encode_item, normalise_item
-from datamodel.items.vectors import METERED_BYTES_MIN, check_vectors, has_distance, pack
+from datamodel.items.key_encoding import check_partition_value
+from datamodel.items.local_indexes import key_value_size
+from datamodel.items.vectors import (
+    METERED_BYTES_MIN,
+    DistanceFunction,
+    check_vectors,
+    has_distance,
+    pack,
+)
 from datamodel.limits import TOP_K_MAX
 from proto.wire.answer_sizes import TooLarge
 from proto.wire.messages import Answer, Page, Query, WrongPartition
@@ -43,6 +52,7 @@ They may all have one leader, which searches one after the other, and refuses a 
 """
 
 _CONDITION: Final = "SearchConditionExpression"
+_SCORE_MAX: Final = 3.4028234663852886e38  # the largest 32-bit float
 
 
 def handle(request: SearchVectorsInput, call: Call) -> None:
@@ -114,21 +124,39 @@ def _nearest(
             f"Input search vector dimension {len(request.SearchVector)} does not match vector index dimension "
             f"{spec.dimensions}"
         )
-    if not has_distance(vector, spec.distance):
-        raise ValidationError("Search vector is a zero vector, which has no COSINE distance")
     if index.keys and not wanted:
         raise ValidationError(f"{_CONDITION} must be provided when SearchSchema has a HASH key")
+    types = dict(index.defined_attributes)
     for name in wanted:
-        if name not in dict(index.defined_attributes):
+        if name not in types:
             raise ValidationError(
                 f"{_CONDITION} must not contain any attributes that is not in SearchSchema. Invalid attribute: "
                 f"{name}"
             )
+    if not wanted.keys() >= set(index.key_names):
+        raise ValidationError(
+            f"{_CONDITION} must have all HASH attributes in configured SearchSchema"
+        )
+    for name, value in wanted.items():
+        if types[name] not in value:
+            raise ValidationError(
+                f"Type of '{name}' attribute in {_CONDITION} ({type_of(value)}) does not match type in search "
+                f"schema ({types[name]})"
+            )
     for name in index.key_names:
-        if name not in wanted:
-            raise ValidationError(f"{_CONDITION} must contain the HASH key of SearchSchema: {name}")
+        if not key_value_size(wanted[name]):
+            check_partition_value(name, wanted[name])
     check_vectors([index], wanted)
+    if not has_distance(vector, spec.distance):
+        # All entries are equally near to it, so those nearest to any other vector will do.
+        vector = struct.pack("<f", 1) * spec.dimensions
     return Nearest(spec, vector, encode_item(wanted))
+
+
+def _score(match: Match, distance: DistanceFunction) -> float:
+    # Partitions negate a dot product, so that the smallest distance is the best for every function.
+    score = 0 - match.distance if distance == "DOT_PRODUCT" else match.distance
+    return max(-_SCORE_MAX, min(score, _SCORE_MAX))
 
 
 class _Search:
@@ -256,12 +284,11 @@ class _Search:
         self._compared_bytes += page.scanned * len(self._nearest.vector)
 
     def _body(self) -> bytes:
-        # Partitions negate a dot product, so that the smallest distance is the best for every function.
-        is_product = self._nearest.spec.distance == "DOT_PRODUCT"
+        distance, matches = self._nearest.spec.distance, self._matches
+        if not has_distance(self._vector, distance):
+            matches = sorted(each._replace(distance=1.0) for each in matches)
         body = b'"SearchResults":[%b]' % b",".join(
-            b'{"Item":%b,"Score":%a}'
-            % (each.body, 0 - each.distance if is_product else each.distance)
-            for each in self._matches
+            b'{"Item":%b,"Score":%a}' % (each.body, _score(each, distance)) for each in matches
         )
         if self._request.ReturnConsumedCapacity in (SHOW_TOTAL, SHOW_INDEXES):
             size = max(self._compared_bytes, METERED_BYTES_MIN)

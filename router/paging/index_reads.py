@@ -32,6 +32,7 @@ from router.routing.partition_map import TableEntry
 Item = dict[str, dict[str, Any]]
 
 ESK_INVALID = "The provided starting key is invalid"
+_NOT_CONSISTENT = "Consistent reads are not supported on global secondary indexes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,10 +110,15 @@ def read_target(entry: TableEntry, index_name: str | None) -> ReadTarget | None:
     return None
 
 
-def refuse_vector_index(entry: TableEntry, index_name: str | None, operation: str) -> None:
+def refuse_vector_index(
+    entry: TableEntry, index_name: str | None, operation: str, *, strong: bool = False
+) -> None:
     """Refuse a Query or Scan of a vector index."""
     if any(index.name == index_name for index in entry.vector_indexes):
-        raise ValidationError(f"{operation} operation not supported on this index type.")
+        if strong:
+            raise ValidationError(_NOT_CONSISTENT)
+        stop = "." if operation == "Query" else ""  # as on the service
+        raise ValidationError(f"{operation} operation not supported on this index type{stop}")
 
 
 def _global_target(entry: TableEntry, index: GlobalIndex) -> ReadTarget:
@@ -147,7 +153,7 @@ def check_global_read(target: ReadTarget, strong: bool) -> None:
     if target.global_index is None:
         return
     if strong:
-        raise ValidationError("Consistent reads are not supported on global secondary indexes")
+        raise ValidationError(_NOT_CONSISTENT)
     check_readable(target.global_index)
 
 

@@ -74,7 +74,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
     members, page, start_key = request.members, request.page, request.start_key
     target = read_target(entry, members.IndexName)
     if target is None:
-        refuse_vector_index(entry, members.IndexName, "Query")
+        refuse_vector_index(entry, members.IndexName, "Query", strong=page.strong)
         raise unknown_index(members.IndexName)
     if target.global_index is not None:
         check_global_read(target, page.strong)

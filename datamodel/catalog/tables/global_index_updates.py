@@ -139,7 +139,11 @@ def check_index_updates(request: UpdateTableInput) -> None:
                 "GlobalSecondaryIndexUpdate object"
             )
     for each in request.VectorIndexUpdates or ():
-        if (each.Create is None) == (each.Delete is None):  # no text is on record
+        if each.Create is not None and each.Delete is not None:
+            raise ValidationError(
+                f"{INVALID}Only one vector index action is allowed per VectorIndexUpdate object"
+            )
+        if each.Create is None and each.Delete is None:  # no text is on record
             raise ValidationError(
                 f"{INVALID}A VectorIndexUpdate must have exactly one of Create and Delete"
             )

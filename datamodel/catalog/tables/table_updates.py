@@ -70,7 +70,6 @@ from datamodel.catalog.tables.throughput_changes import (
     changed_units,
     switched_to_on_demand,
 )
-from datamodel.catalog.tables.vector_indexes import only_on_demand
 from datamodel.errors import ResourceInUseError, ValidationError
 
 _CHANGES: Final = (
@@ -319,7 +318,9 @@ def update_table(
         _check_key_is_settled(table)
         return _at_once(table, replace(table, encryption=changing_to(key, table.encryption)))
     if request.BillingMode == "PROVISIONED" and table.vector_indexes:
-        raise only_on_demand()
+        raise ValidationError(
+            f"{INVALID}Tables with vector indexes must be in PAY_PER_REQUEST mode"
+        )
     if creates(request):
         check_is_accessible(table.encryption)
     if request.DeletionProtectionEnabled is not None:

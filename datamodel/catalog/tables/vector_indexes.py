@@ -72,7 +72,9 @@ def check_vector_indexes(table: TableDescription) -> None:
             f"{INVALID}VectorIndex count exceeds the per-table limit of {VECTOR_INDEXES_MAX}"
         )
     if table.billing_mode != "PAY_PER_REQUEST":
-        raise only_on_demand()
+        raise ValidationError(
+            f"{INVALID}Vector indexes are only supported for PAY_PER_REQUEST tables"
+        )
     names = [index.name for index in table.local_indexes]
     for index in table.global_indexes:
         if index.name in names:
@@ -86,11 +88,6 @@ def check_vector_indexes(table: TableDescription) -> None:
                 spec, "All VectorIndexes on the same vector attribute must use the same dimensions."
             )
     check_projected_count([*table.local_indexes, *table.global_indexes])
-
-
-def only_on_demand() -> ValidationError:
-    """Return the error for a vector index on a provisioned table."""
-    return ValidationError(f"{INVALID}Vector indexes are only supported for PAY_PER_REQUEST tables")
 
 
 def _check_undefined(spec: VectorSpec, types: Mapping[str, str]) -> None:

@@ -67,6 +67,24 @@ def test_scores_and_their_order(client, function, expected):
     assert scores(client.search_vectors(**search([1, 0], TopK=1))) == expected[:1]
 
 
+def test_a_zero_vector_is_stored_and_is_equally_near_to_all_under_cosine(client):
+    client.create_table(**table(index(function="COSINE")))
+    put(client, item("a", [-1, 0]), item("b", [1, 1]), item("c", [1, 0]))
+    assert keys(client.search_vectors(**search([1, 0]))) == ["c", "b", "a"]
+    put(client, zero := item("c", [0, 0]), item("tiny", [0, "-1e-60"]))
+    assert client.get_item(TableName="items", Key=item("c"), ConsistentRead=True)["Item"] == zero
+    assert keys(client.search_vectors(**search([1, 0]))) == ["b", "a"]
+    assert scores(client.search_vectors(**search([0, 0]))) == [("a", 1), ("b", 1)]
+
+
+@pytest.mark.parametrize(("function", "sign"), [("EUCLIDEAN", 1), ("DOT_PRODUCT", -1)])
+def test_scores_stay_within_32_bit_floats(client, function, sign):
+    client.create_table(**table(index(function=function)))
+    put(client, item("a", ["3e38", 0]))
+    largest = (2 - 2**-23) * 2**127
+    assert scores(client.search_vectors(**search(["-3e38", 0]))) == [("a", sign * largest)]
+
+
 def test_a_search_sees_each_change_of_its_hash_value_and_filter(client):
     def found(**where):
         return keys(client.search_vectors(**search([1, 0], where)))
@@ -99,7 +117,7 @@ def test_projections(client):
     assert shown() == item("a", kind="k", text="t")
     assert shown(IndexName="keys") == item("a", kind="k")
     named = {"ProjectionExpression": "pk, v, #t", "ExpressionAttributeNames": {"#t": "text"}}
-    assert shown(IndexName="keys", **named) == item("a", ["0.1", "16777216"])
+    assert shown(IndexName="keys", **named) == item("a", ["0.1", "16777216.0"])
     assert client.get_item(TableName="items", Key=item("a"))["Item"] == whole
 
 
@@ -144,10 +162,15 @@ def test_an_index_is_added_filled_described_and_deleted(client):
     assert "same dimensions" in refusal(
         client.update_table, **addition(index("more", dimensions=3))
     )
-    assert "only supported for PAY_PER" in refusal(
+    assert "Tables with vector indexes must be in PAY_PER_REQUEST mode" in refusal(
         client.update_table, TableName="items", **PROVISIONED
     )
     deletion = [{"Delete": {"IndexName": "near"}}]
+    assert "Only one vector index action" in refusal(
+        client.update_table,
+        TableName="items",
+        VectorIndexUpdates=[deletion[0] | {"Create": index("more")}],
+    )
     assert "ResourceNotFound" in refusal(
         client.update_table, TableName="items", GlobalSecondaryIndexUpdates=deletion
     )
@@ -200,7 +223,6 @@ def test_refused_writes(client):
             "v[1], Expected: 32-bit floating point number, Actual: S.",
         ),
         ("v", {"L": numbers([1, "1e39"])}, "v[1], Value: 1E+39 is outside valid range"),
-        ("v", {"L": numbers([0, "-1e-60"])}, "a zero vector has no COSINE distance"),
         (
             "shop",
             {"S": ""},
@@ -237,28 +259,38 @@ def test_refused_reads(client):
             good | {"SearchConditionExpression": "shop = :shop OR kind = :shop"},
             "Invalid comparator",
         ),
-        (good | {"SearchConditionExpression": "shop.a = :shop"}, "a top-level attribute"),
+        (good | {"SearchConditionExpression": "shop.a = :shop"}, "conditions on nested attributes"),
+        (
+            good | {"SearchConditionExpression": "shop = kind AND kind = :shop"},
+            "a top-level attribute",
+        ),
         (good | {"SearchConditionExpression": "shop = :other"}, "is not defined"),
-        (good | {"ExpressionAttributeValues": {":shop": {"BOOL": True}}}, "type mismatch"),
+        (
+            good | {"ExpressionAttributeValues": {":shop": {"N": "1"}}},
+            "(N) does not match type in search schema (S)",
+        ),
         (good | {"ExpressionAttributeNames": {"#a": "a"}}, "unused"),
         (search([1, "NaN"], HERE), "Search vector contains invalid values."),
         (search([1, "1e39"], HERE), "Search vector contains invalid values."),
-        (search([0, 0], HERE), "zero vector"),
+        (search([1, 0], {"shop": ""}), "cannot contain an empty string value. Key: shop"),
         (
             search([1], HERE),
             "Input search vector dimension 1 does not match vector index dimension 2",
         ),
         (search([1, 0]), "must be provided when SearchSchema has a HASH key"),
-        (search([1, 0], {"kind": "k"}), "must contain the HASH key"),
+        (search([1, 0], {"kind": "k"}), "must have all HASH attributes"),
         (search([1, 0], HERE | {"x": "y"}), "that is not in SearchSchema. Invalid attribute: x"),
     ]:
         assert text in refusal(client.search_vectors, **request)
     named, text = (
         {"TableName": "items", "IndexName": "near"},
-        "operation not supported on this index type.",
+        "operation not supported on this index type",
     )
     query = {"KeyConditionExpression": "shop = :s", "ExpressionAttributeValues": {":s": {"S": "s"}}}
-    assert refusal(client.query, **named, **query).endswith(f"Query {text}")
+    assert refusal(client.query, **named, **query).endswith(f"Query {text}.")
+    assert "Consistent reads are not" in refusal(
+        client.query, **named, **query, ConsistentRead=True
+    )
     assert refusal(client.scan, **named).endswith(f"Scan {text}")
     assert refusal(client.execute_statement, Statement='SELECT * FROM "items"."near"').endswith(
         text

@@ -129,6 +129,6 @@ def _tag(value: AttributeValue) -> int:
 
 
 def _numbers(vector: bytes) -> list[AttributeValue]:
-    """Return the shortest decimals that denote these 32-bit floats."""
+    """Return the shortest decimals that denote these 32-bit floats. The service writes 1 as `1.0` here."""
     floats = np.frombuffer(vector, "<f4")
-    return [{"N": np.format_float_positional(each, trim="-") if each else "0"} for each in floats]
+    return [{"N": np.format_float_positional(each, trim="0") if each else "0.0"} for each in floats]
