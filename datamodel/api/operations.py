@@ -176,7 +176,11 @@ _UPDATING: Final = replace(
 _PAGING: Final = replace(
     _READING, last=("ConditionalOperator", "Select"), bare=("ConditionalOperator",)
 )
-_SEARCHING: Final = replace(_READING, alone=("TableName",), bare=("TableName",))
+_SEARCHING: Final = replace(
+    _READING,
+    alone=("TableName", "ReturnConsumedCapacity"),
+    bare=("TableName", "ReturnConsumedCapacity"),
+)
 # The older wording, in 28 of 33 regions and more (transactions: 30). All table operations use it too.
 _JAVA: Final = Wording(java_numbers=True)
 # (Its values moved by November 2026, as ExtendDB measured.)

@@ -52,7 +52,6 @@ ENUM_ORDER: Final[dict[str, tuple[str, ...]]] = {
 # Members that are reported first, in this order; the others follow as the model lists them.
 MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "BatchExecuteStatementInput": ("ReturnConsumedCapacity",),
-    "BatchGetItemInput": ("ReturnConsumedCapacity",),
     "BatchStatementRequest": ("ReturnValuesOnConditionCheckFailure",),
     "CreateTableInput": (
         "AttributeDefinitions",
@@ -137,7 +136,6 @@ _NEWER_WRITE_ORDER: Final = (
     "ReturnItemCollectionMetrics",
 )
 NEWER_MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
-    "BatchGetItemInput": ("RequestItems",),
     "DeleteItemInput": _NEWER_WRITE_ORDER,
     "PutItemInput": _NEWER_WRITE_ORDER,
     "UpdateItemInput": _NEWER_WRITE_ORDER,

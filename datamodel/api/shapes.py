@@ -17,6 +17,7 @@ import msgspec
 
 from datamodel.api import global_table_requests, requests
 from datamodel.api.member_faults import check_constraints
+from datamodel.api.nulls import check_nulls, make_null_names_empty
 from datamodel.api.operations import (
     BY_NAME,
     ITEM_OPERATIONS,
@@ -117,8 +118,7 @@ def decode_request(operation: str, body: bytes, wording: Wording = OLDER) -> Sha
                     return request
             elif all(name in _known_names or _remember(name) for name, _ in names(request)):
                 return request
-    _members, request = _decode_slowly(operation, body, wording)
-    return request
+    return _decode_slowly(operation, body, wording)[0]
 
 
 def explain_request(operation: str, body: bytes, wording: Wording = OLDER) -> Wording:
@@ -130,8 +130,7 @@ def explain_request(operation: str, body: bytes, wording: Wording = OLDER) -> Wo
     Returns:
         How to word what was found later: as `wording` has it, unless the older layer answers this request.
     """
-    members, _request = _decode_slowly(operation, body, wording)
-    return OLDER if wording.members and is_for_older_layer(operation, members) else wording
+    return _decode_slowly(operation, body, wording)[1]
 
 
 def _remember(name: str) -> bool:
@@ -144,8 +143,8 @@ def _remember(name: str) -> bool:
     return True
 
 
-def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[str, Any], Shape]:
-    """Return the request's members, both as a dictionary and as its typed request."""
+def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[Shape, Wording]:
+    """Return the typed request, and how to word its later faults."""
     if operation not in REQUEST_TYPES:
         raise UnknownOperationError
     raw, types = decode_object(body), types_of_requests()
@@ -155,8 +154,8 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
         members = types.convert(input_shape(operation), raw, is_element=False, depth=0)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
-    check_members(operation, members, types.wording(wording))
-    return members, typed_request(operation, members)
+    wording = check_members(operation, members, types.wording(wording))
+    return typed_request(operation, members), wording
 
 
 def check_search_members(body: bytes, members: dict[str, Any]) -> None:
@@ -177,7 +176,7 @@ def check_search_members(body: bytes, members: dict[str, Any]) -> None:
             found = re.search(rb'"%b"\s*:\s*null' % name.encode(), body)
             where = place(found.end() if found else len(body))
             raise SerializationError(f"invalid type: null, expected {required[name]} {where}")
-    for name in required:
+    for name in sorted(required):
         if name not in members:
             raise ValidationError(f"missing field `{name}` {place(len(body.rstrip()))}")
 
@@ -202,6 +201,8 @@ def check_members(operation: str, members: dict[str, Any], wording: Wording) -> 
     _check_first(operation, members)
     if wording.members and is_for_older_layer(operation, members):
         wording = OLDER
+    check_nulls(operation, members)
+    make_null_names_empty(members)
     check_constraints(_SHAPES, operation, input_shape(operation), members, wording)
     if operation in ITEM_OPERATIONS:
         check_table_name(members["TableName"])

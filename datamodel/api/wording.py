@@ -57,17 +57,16 @@ def is_for_older_layer(operation: str, members: Mapping[str, Any]) -> bool:
         operation: Its name.
         members: The request's members, with the types of their shapes.
     """
-    if operation in ("Query", "Scan") and not _are_readable(
-        (members.get("ExpressionAttributeValues") or {}).values()
-    ):
-        return True
-    if operation == "Scan":
-        filters = (members.get("ScanFilter") or {}).values()
-        return not (
-            _are_readable((members.get("ExclusiveStartKey") or {}).values())
-            and all(_are_readable((each or {}).get("AttributeValueList") or ()) for each in filters)
-        )
-    return operation in ("PutItem", "UpdateItem", "DeleteItem") and _is_deep_or_null(members)
+    if operation not in ("PutItem", "UpdateItem", "DeleteItem", "Query", "Scan"):
+        return False
+    values: list[object] = []
+    for member in ("Item", "Key", "ExclusiveStartKey", "ExpressionAttributeValues"):
+        # A large request's valid item is no dict, and is not decoded for this.
+        if type(found := members.get(member)) is dict:
+            values += found.values()
+    for condition in (members.get("ScanFilter") or {}).values():
+        values += (condition or {}).get("AttributeValueList") or ()
+    return not _are_readable(values) or _is_deep_or_null(members)
 
 
 def _are_readable(values: Iterable[object]) -> bool:
@@ -86,7 +85,7 @@ def _are_readable(values: Iterable[object]) -> bool:
 
 
 def _is_deep_or_null(members: Mapping[str, Any]) -> bool:
-    """Whether an attribute value in it is null, or nests past `OLDER_DEPTH` levels. Does not recurse."""
+    """Whether anything in it is null, or a value nests past `OLDER_DEPTH` levels. Does not recurse."""
     pending: list[tuple[object, int]] = [(members, 0)]
     while pending:
         value, depth = pending.pop()
@@ -94,7 +93,7 @@ def _is_deep_or_null(members: Mapping[str, Any]) -> bool:
             return True
         if isinstance(value, dict):
             for kind, inner in value.items():
-                if kind in SET_TYPES and isinstance(inner, list):
+                if kind in SET_TYPES and isinstance(inner, list) and None not in inner:
                     continue
                 is_nesting = kind in ("M", "L") and len(value) == 1
                 if is_nesting and depth >= OLDER_DEPTH:

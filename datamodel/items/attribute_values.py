@@ -292,7 +292,7 @@ def _normalise_number_set(raw: AttributeValue, content: object) -> tuple[Attribu
     for member in content:
         if type(member) is not str:
             if member is None:
-                raise ValidationError(EMPTY_VALUE)
+                raise ValidationError(_INVALID + "Numeric sets may not contain null")
             raise _not_a_string(member)
         number = normalise_number(member)
         size += number_size(number)

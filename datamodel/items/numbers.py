@@ -62,6 +62,11 @@ def normalise_number(text: str) -> str:
     return _normalise_slowly(text)
 
 
+def is_number(text: str) -> bool:
+    """Whether a text is written as a number, of whatever size and precision."""
+    return _match_number(text) is not None
+
+
 def _normalise_slowly(text: str) -> str:
     match = _match_number(text)
     if match is None:

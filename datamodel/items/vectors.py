@@ -69,7 +69,7 @@ def row_bytes(spec: VectorSpec) -> int:
 
 
 def pack(numbers: Sequence[AttributeValue]) -> bytes | None:
-    """Return normal values as 32-bit floats; None if one is no number or out of range."""
+    """Return checked values as 32-bit floats; None if one is no number or out of range."""
     try:
         return struct.pack(f"<{len(numbers)}f", *[float(each["N"]) for each in numbers])
     except (KeyError, OverflowError):

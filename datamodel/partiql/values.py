@@ -37,6 +37,8 @@ _BAG_TYPES: Final = (
     "Unsupported data type in Bag. DynamoDB only supports either numbers or strings in bags"
 )
 _ROOT: Final = "root"
+_PARAMETER_DEPTH: Final = 0
+"""The depth at which parameters count. One that is only compared may nest one level deeper than can be stored."""
 
 
 def is_value(expression: Expression) -> bool:
@@ -164,7 +166,7 @@ def prepare_parameters(raw: Sequence[object] | None) -> list[AttributeValue]:
     values = []
     for parameter in raw or ():
         try:
-            value = normalise_value(parameter)[0]
+            value = normalise_value(parameter, _PARAMETER_DEPTH)[0]
             if value is not parameter:
                 check_padding_inside(parameter)
             values.append(value)
@@ -178,7 +180,7 @@ def prepare_parameters(raw: Sequence[object] | None) -> list[AttributeValue]:
 def _as_java_says(parameters: Sequence[object]) -> str | None:
     """Return the service's error text for parameters that contain a number out of range."""
     out_of_range: str | None = None
-    pending = [(parameter, 1) for parameter in reversed(parameters)]
+    pending = [(parameter, _PARAMETER_DEPTH) for parameter in reversed(parameters)]
     while pending:
         value, depth = pending.pop()
         for kind, content in value.items() if isinstance(value, dict) else ():

@@ -5,14 +5,15 @@ kept as ranges of keys, so a split meanwhile neither hides nor repeats an entry.
 fails.
 """
 
+import math
 import struct
 from collections import deque
 from collections.abc import Mapping
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from datamodel.api.requests import SearchVectorsInput
-from datamodel.errors import DynamoDBError, ServiceUnavailableError, ValidationError
+from datamodel.errors import ServiceUnavailableError, ValidationError
 from datamodel.expressions import (
     check_placeholders,
     check_placeholders_allowed,
@@ -23,9 +24,10 @@ from datamodel.expressions.conditions import NO_USAGE
 from datamodel.expressions.search_conditions import parse_search_condition
 from datamodel.items.attribute_values import AttributeValue, type_of
 from datamodel.items.global_indexes import GlobalIndex, searched_range
-from datamodel.items.items import encode_item, normalise_item
+from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import check_partition_value
 from datamodel.items.local_indexes import key_value_size
+from datamodel.items.numbers import is_number
 from datamodel.items.vectors import (
     METERED_BYTES_MIN,
     DistanceFunction,
@@ -71,10 +73,7 @@ def handle(request: SearchVectorsInput, call: Call) -> None:
 
 
 def _vector(request: SearchVectorsInput) -> bytes:
-    try:
-        vector = pack(normalise_item({"v": {"L": request.SearchVector}})[0]["v"]["L"])
-    except DynamoDBError:
-        vector = None
+    vector = pack(request.SearchVector) if all(map(_is_coordinate, request.SearchVector)) else None
     if vector is None:
         raise ValidationError(
             "Search vector contains invalid values. All values in the search vector must be a 32-bit "
@@ -83,14 +82,21 @@ def _vector(request: SearchVectorsInput) -> bytes:
     return vector
 
 
+def _is_coordinate(raw: Any) -> bool:
+    """Whether a client's value is a finite number. It may be too small or too precise for an item."""
+    if not isinstance(raw, dict) or [kind for kind in raw if raw[kind] is not None] != ["N"]:
+        return False
+    return isinstance(text := raw["N"], str) and is_number(text) and math.isfinite(float(text))
+
+
 def _wanted(request: SearchVectorsInput) -> Mapping[str, AttributeValue]:
     """Check a request's expressions, and return the attribute values that its condition demands."""
     names, raw_values = request.ExpressionAttributeNames, request.ExpressionAttributeValues
     condition, projection = request.SearchConditionExpression, request.ProjectionExpression
+    values = read_placeholders(names, raw_values)
     check_placeholders_allowed(
         names, raw_values, {"ProjectionExpression": projection, _CONDITION: condition}
     )
-    values = read_placeholders(names, raw_values)
     wanted, usage = (
         ({}, NO_USAGE) if condition is None else parse_search_condition(condition, names, values)
     )

@@ -157,8 +157,7 @@ def _read_expressions(asked: _Asked) -> WriteExpressions:
     condition = asked.ConditionExpression
     names, values = asked.ExpressionAttributeNames, asked.ExpressionAttributeValues
     if condition is None and update is None:
-        if names is not None or values is not None:
-            read_placeholders(names, values, _VALUE_DEPTH)
+        read_placeholders(None, values, _VALUE_DEPTH)  # the service does not look at the names
         return NO_EXPRESSIONS
     return read_expressions(condition, update, names, values, _VALUE_DEPTH)
 

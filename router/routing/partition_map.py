@@ -161,10 +161,10 @@ class TableEntry:
         self.index_partitions = {
             number: Partitions(rows) for number, rows in (index_partitions or {}).items()
         }
-        # Global ones first, the newest of each kind first; observed by the authors of dynalite.
+        # Global ones first (observed by the authors of dynalite), each kind by name (by those of dynoxide).
         self.item_keys: list[IndexKey] = [
-            *keys_of_global_indexes(list(self.global_indexes.values())[::-1]),
-            *self.local_indexes[::-1],
+            *sorted(keys_of_global_indexes(self.global_indexes.values()), key=lambda key: key.name),
+            *sorted(self.local_indexes, key=lambda index: index.name),
         ]
         self.index_keys = frozenset(key.sort_name for key in self.item_keys)
         self.partitions = Partitions(partitions)

@@ -302,7 +302,7 @@ def test_required_members_are_read_strictly():
         SerializationError, match="invalid type: null, expected i32 at line 2 column 12"
     ):
         decode_request("SearchVectors", b'{\n"TopK": null}')
-    with pytest.raises(ValidationError, match="missing field `TableName` at line 1 column 17"):
+    with pytest.raises(ValidationError, match="missing field `SearchVector` at line 1 column 17"):
         decode_request("SearchVectors", b'{"IndexName":"x"}')
 
 

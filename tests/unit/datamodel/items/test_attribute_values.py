@@ -160,7 +160,7 @@ def test_other_ways_to_write_a_value_become_normal(raw, expected):
         ({"SS": ["a", None]}, INVALID + "An string set may not have a null string as a member"),
         ({"BS": [None]}, INVALID + "Binary sets may not contain null or empty values"),
         ({"NS": ["1", ""]}, "The parameter cannot be converted to a numeric value"),
-        ({"NS": [None]}, EMPTY),
+        ({"NS": [None]}, INVALID + "Numeric sets may not contain null"),
         ({"NS": ["1", "b"]}, "The parameter cannot be converted to a numeric value: b"),
         ({"N": ""}, "The parameter cannot be converted to a numeric value"),
         ({"SS": ["a", "b", "a"]}, INVALID + "Input collection [a, b, a] contains duplicates."),

@@ -33,14 +33,14 @@ def things(request):
     [
         (
             {"n": s("1")},
-            # Indexes are checked from the last to the first, the attributes of each in their order.
-            INVALID + "Type mismatch for Index Key n Expected: N Actual: S IndexName: multi",
+            # Indexes are checked in the order of their names, the attributes of each in their order.
+            INVALID + "Type mismatch for Index Key n Expected: N Actual: S IndexName: all",
         ),
         (
             {"g": s(""), "n": n(1)},
             "One or more parameter values are not valid. A value specified for a secondary index key "
             "is not supported. The AttributeValue for a key attribute cannot contain an empty string "
-            "value. IndexName: multi, IndexKey: g",
+            "value. IndexName: all, IndexKey: g",
         ),
         (
             {"b": {"B": ""}},
@@ -52,7 +52,7 @@ def things(request):
             {"g": s("g" * 2049)},
             INVALID
             + "Size limit exceeded for Index Key g Actual Size: 2049 bytes Max Size: 2048 bytes "
-            "IndexName: multi",
+            "IndexName: all",
         ),
         (
             {"a": s("a" * 1025)},
@@ -107,7 +107,7 @@ def test_updates_are_checked_as_far_as_their_values_show(things):
 
 def test_local_keys_are_named_after_global_ones():
     things = build(local_indexes=(LocalIndex("local", "n", "N", "ALL"),))
-    assert things.error("PutItem", Item=item("a", "1", n=s("1")))[2].endswith("IndexName: multi")
+    assert things.error("PutItem", Item=item("a", "1", n=s("1")))[2].endswith("IndexName: all")
     things = build(indexes=INDEXES[1:2], local_indexes=(LocalIndex("local", "n", "N", "ALL"),))
     assert things.error("PutItem", Item=item("a", "1", n=s("1")))[2].endswith("IndexName: local")
 

@@ -360,7 +360,7 @@ def test_a_full_item_collection(count):
             "SET n = :v",
             {":v": {"S": "1"}},
             "One or more parameter values were invalid: Type mismatch for Index Key n Expected: N "
-            "Actual: S IndexName: some",
+            "Actual: S IndexName: all",
         ),
         (
             "ADD s :v",
@@ -450,7 +450,7 @@ def test_batches_keep_indexes_too(things):
     assert (code, message) == (
         "ValidationException",
         "One or more parameter values were invalid: Type mismatch for Index Key n Expected: N "
-        "Actual: S IndexName: some",
+        "Actual: S IndexName: all",
     )
 
 
