@@ -184,7 +184,7 @@ _SEARCHING: Final = replace(
 # The older wording, in 28 of 33 regions and more (transactions: 30). All table operations use it too.
 _JAVA: Final = Wording(java_numbers=True)
 # (Its values moved by November 2026, as ExtendDB measured.)
-_TRANSACTION: Final = Wording(values=True, java_numbers=True)
+_TRANSACTION: Final = Wording(values=True)
 # A service of its own (seen by the authors of ExtendDB in October and November 2026).
 _STREAMS: Final = Wording(hides_values=True)
 

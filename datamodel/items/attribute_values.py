@@ -349,8 +349,12 @@ def _normal_base64(content: object) -> tuple[str, int]:
     except (Base64Error, ValueError):
         size = -1
     pads = len(content) // 4 * 3 - size
-    # (Python passes over whole groups of padding.)
-    if size < 0 or (pads and (pads > 2 or content[-1 - pads] not in _LAST_BEFORE_PADS[pads])):
+    # (Python passes over padding that follows a whole group.)
+    if (
+        size < 0
+        or len(content) % 4
+        or (pads and (pads > 2 or content[-1 - pads] not in _LAST_BEFORE_PADS[pads]))
+    ):
         content = canonical_base64(content)
         size = _base64_size(content)
     return content, size
