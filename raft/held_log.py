@@ -123,8 +123,8 @@ class HeldLog:
     def recover(self, journals: Mapping[int, GroupJournal]) -> None:
         """Find each journal's chain by the names of the files, and remove all other files.
 
-        Those are left by a crash, or by an older release that has moved the journal on. Two logs that agree on an
-        entry's index and term agree on all before it, so a chain that fits belongs to the journal's history.
+        Those are left by a crash. Two logs that agree on an entry's index and term agree on all before it, so a
+        chain that fits belongs to the journal's history.
         """
         sizes = {} if self._storage is None else dict(self._storage.sizes())
         found = filter(None, map(held_format.parse_name, sorted(sizes)))

@@ -213,7 +213,7 @@ class Leading(Voting):
         return core.due_at
 
     def is_timeout_honoured(self) -> bool:
-        """Whether all reachable followers honour the election timeout in appends; older releases do not."""
+        """Whether the acks of all reachable followers show that they know the election timeout in appends."""
         progress = self.leadership.progress
         return all(
             progress[peer].ack_follower_lease_ms

@@ -30,8 +30,7 @@ _decode_rows = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _JOINT_ROW = b"\xdc\x00\x03"
 """Begins the rows of a joint configuration's outgoing and incoming voter.
 
-It is msgpack's long header for an array of three. Releases up to 0.17.6 read it like the short one and never write
-it, whereas they would take a fourth field for damage.
+It is msgpack's long header for an array of three. A row with the short header is an ordinary member's.
 """
 JOINT_VOTERS = 4
 """The voters of a joint configuration: two that stay, the outgoing one, and the incoming one."""

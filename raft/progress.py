@@ -61,7 +61,7 @@ class Progress:
     ack_sent_at: float = NEVER
     """The latest send time that it has echoed; never in the future. The lease rests on this."""
     ack_follower_lease_ms: int = 0
-    """The follower lease in the very ack that `ack_sent_at` is from; 0 from an older release."""
+    """The follower lease in the very ack that `ack_sent_at` is from; 0 before the first."""
     told_commit: int = 0
     """The highest commit index sent to it in an append that lets it act on that index."""
     asked_commit: int | None = None

@@ -16,7 +16,7 @@ WIRE_VERSION = 1
 
 # No index, term or id of ours gets near the limit; below it, sums of two still fit the log's 64 bits.
 Natural: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
-# An index beyond all others. It stands in for the indexes that an older release does not send.
+# An index beyond all others.
 NO_LIMIT = 1 << 62
 # An entry as it stands in a log: command (first byte is its type), index, term. It is a plain tuple, as the core
 # has it, so the positions of its fields have names.
@@ -31,8 +31,8 @@ class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
     `previous_index` 0 verifies nothing: it is a heartbeat, and its `commit` moves nothing. `sequence` and `sent_at`
     (the leader's own clock) come back in the ack; `sequence` 0 asks for no ack. `follower_lease_ms` and
-    `election_timeout_ms` are what the leader requests (see `timing.py`). An older release sends neither and skips
-    both. Nor does it know `common_index`, up to which all members and learners have the log (`compaction.py`).
+    `election_timeout_ms` are what the leader requests (see `timing.py`). All members and learners have the log up to
+    `common_index` (`compaction.py`).
     """
 
     group: Natural

@@ -11,7 +11,7 @@ rules. Read `replicas/replica.py` first, then `engines/engine.py`, `node.py` and
     groups/         which Raft group replicates a partition
     health/         whether the node makes progress, and whether it should lead
     joining/        founding, joining and leaving a cluster
-    migrations/     what earlier versions have left in the data directory
+    migrations/     bringing an old data directory into today's form
     monitoring/     metrics and spans
     network/        links that the node opens
     new_identity/   the command `quorate new-identity`

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from functools import partial
 
 from proto import control_pb2_grpc
-from proto.wire.features import RECOUNTS
 from runtime.cluster.catalog_view import RowChange
 from runtime.process.network import Listener
 from runtime.process.own_cluster import OwnClusterOnly
@@ -317,7 +316,7 @@ class StorageNode:
             core.presence.hello,
             self._repair.scrubber,
             self._indexes.comparer,
-            Splitter(core.node, core.engine, core.spawn, self._recounts),
+            Splitter(core.node, core.engine, core.spawn),
             core.platform.random_bytes(8),
             core.reserve.report,
             self._encryption.why_no_replicas,
@@ -338,11 +337,6 @@ class StorageNode:
             self._grpc_port = core.platform.bind_grpc(self._grpc, address)
         except RuntimeError as error:  # whatever the reason was
             raise OSError(errno.EADDRINUSE, f"cannot listen on {listen}") from error
-
-    def _recounts(self, node_id: str) -> bool:
-        """Whether a node is known to correct the counters that a split has estimated."""
-        is_own = node_id == self.core.presence.identity.node_id
-        return is_own or bool(self.core.peers.features_of(node_id) & RECOUNTS)
 
     def _recovery_service(self) -> RecoveryService:
         core = self.core

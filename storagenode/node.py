@@ -339,8 +339,8 @@ class Node:
         """Return once the range of a replica that is about to be opened is durably empty, with no deletion noted.
 
         The note of a closed replica's deletion is removed without a sync, so a crash of the machine may bring it
-        back, and a new replica of the same keys would lose its items to the repeated deletion. Under an earlier
-        release, a crash could also bring old items back without their note.
+        back, and a new replica of the same keys would lose its items to the repeated deletion. A disk may also
+        have old items without a note.
 
         Raises:
             ReplicaRefused: Others have some of the range, or have left keys there, whose deletion has now begun.

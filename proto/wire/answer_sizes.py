@@ -1,9 +1,7 @@
 """Size limits on answers, and the reply when an answer exceeds the requester's budget.
 
 This is a part of `proto.wire.messages`, whose rules hold here. `Get`, `GetEach` and `Query` may limit the bytes of
-items in their answer (`answer_max`; 0: no limit). A request without the field, as older routers send it, gets
-whatever there is. So does a request to a storage node that does not know the field, which the requester must
-tolerate.
+items in their answer (`answer_max`; 0: no limit).
 """
 
 from typing import Final

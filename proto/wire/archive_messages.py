@@ -25,7 +25,7 @@ class Archived(msgspec.Struct, array_like=True, gc=False, frozen=True):
             position of its feed at that split.
         is_broken: Changes were dropped, or the store has those of another history: the window must end.
         begun_position: The feed position at which the partition, or its oldest ancestor, entered the window.
-        begun_us: No change up to that position is later. 0: both are unknown, because an older release has led.
+        begun_us: No change up to that position is later. 0: both are unknown.
     """
 
     folder: str

@@ -1,4 +1,4 @@
-"""How a process asks a storage node with `features.CLUSTER_TIME` for the time (`runtime.clocks`)."""
+"""How a process asks a storage node for the time (`runtime.clocks`)."""
 
 import msgspec
 
@@ -20,7 +20,7 @@ class Pause(msgspec.Struct, array_like=True, gc=False, frozen=True):
 class AskTime(msgspec.Struct, array_like=True, tag=110, gc=False, frozen=True):
     """Asks for the time. `sent_at` is on the asker's monotonic clock, and `clocks` are the asker's.
 
-    With `holds_deletions`, the node also begins a hold on deletions. Older releases ignore that field.
+    With `holds_deletions`, the node also begins a hold on deletions.
     """
 
     sent_at: float
@@ -29,7 +29,7 @@ class AskTime(msgspec.Struct, array_like=True, tag=110, gc=False, frozen=True):
 
 
 class Time(msgspec.Struct, array_like=True, tag=111, gc=False, frozen=True):
-    """The answer to `AskTime`, whose `sent_at` it repeats. Older releases neither send nor read `pause`."""
+    """The answer to `AskTime`, whose `sent_at` it repeats."""
 
     sent_at: float
     clocks: Clocks

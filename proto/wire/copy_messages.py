@@ -1,6 +1,6 @@
 """What an admin and partitions say to each other while a live table is copied into another cluster.
 
-Parts of `proto.wire.messages`, whose rules hold here. Only nodes whose row has `can_convert` are sent them.
+Parts of `proto.wire.messages`, whose rules hold here.
 docs/decisions/0070 says how the copy works.
 
 The admin reads the source with `Query` and `ReadFeed`, and asks the leaders of both sides where they stand

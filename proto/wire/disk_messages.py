@@ -1,6 +1,6 @@
 """What storage nodes tell each other in order to notice a disk that went back in time (`joining.rollbacks`).
 
-Parts of `proto.wire.messages`, whose rules hold here. Only peers with `features.DISK_REPORTS` are sent them.
+Parts of `proto.wire.messages`, whose rules hold here.
 `Watermark` and `LogHistory` are also stored, in `watermarks.json`.
 """
 

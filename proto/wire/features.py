@@ -1,7 +1,8 @@
-"""The features that a process has beyond the first release: the bits of `messages.Hello.features`.
+"""What a process has, or how it is configured: the bits of `messages.Hello.features`.
 
 A peer closes a link on a message that it does not know, and refuses a log entry of a newer form. So a sender checks
-the peer's bits before it sends either. A bit is never reused.
+the peer's bits before it sends what the previous release may lack. A bit is never reused. Some bits have no reader
+here, and are set because the previous release tests them.
 """
 
 from typing import Final

@@ -155,7 +155,7 @@ class StreamShard(msgspec.Struct, array_like=True, gc=False, frozen=True):
         closed_ms: Unix milliseconds; 0 while it is open.
         parent_group: Partition group of the shard before it; 0 if there is none.
         parent_first: That shard's `first`.
-        parent_opened_ms: That shard's `opened_ms`. Releases up to 0.12.1 drop it, which leaves 0.
+        parent_opened_ms: That shard's `opened_ms`. 0: not known.
         recoveries: `FeedState.recoveries` when it was opened. It is a part of its sequence numbers.
     """
 
@@ -250,7 +250,7 @@ class DescribeFeed(msgspec.Struct, array_like=True, tag=16, gc=False, frozen=Tru
     """Ask the leader of a partition where its feed begins and ends, and for its streams' shards.
 
     A trigger asks `with_past`, to count what it has missed. With a `hold`, the answer includes the records and
-    shards that are kept only for holders. Releases up to 1.0.0rc1 ignore both.
+    shards that are kept only for holders. The previous release ignores both.
     """
 
     id: int
@@ -277,7 +277,7 @@ class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
 class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=True):
     """Answer to `DescribeFeed`: records from `oldest` to `position` are there; shards as they were made. `children`
     have parts that were split off, with shards of their own. Changes up to `split_position` are in the parent's
-    feed; an older release does not say that. `hidden` and `ends` are those of `FeedState`, if they were asked for.
+    feed. `hidden` and `ends` are those of `FeedState`, if they were asked for.
     """
 
     id: int
@@ -292,7 +292,7 @@ class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=
 
 class FeedAt(msgspec.Struct, array_like=True, tag=37, gc=False, frozen=True):
     """Answer to a `Write` with a batch that does not begin where the index's partition stands: what that remembers
-    of the source. Nothing was done. `is_unknown` says that it remembers nothing; older releases leave it out.
+    of the source. Nothing was done. `is_unknown` says that it remembers nothing.
     """
 
     id: int

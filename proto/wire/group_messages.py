@@ -59,4 +59,4 @@ class ManifestAt(msgspec.Struct, array_like=True, tag=71, gc=False, frozen=True)
 
 
 class DiskFull(msgspec.Struct, array_like=True, tag=75, gc=False, frozen=True):
-    """The sender's disk is down to its reserve. All nodes with `DISK_RESERVE` are told so, again and again."""
+    """The sender's disk is down to its reserve. All nodes are told so, again and again."""

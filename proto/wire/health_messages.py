@@ -1,6 +1,6 @@
 """What storage nodes that share a group ask each other about their health (`storagenode.health`).
 
-Parts of `proto.wire.messages`, whose rules hold here. Only peers with `features.HEALTH` are sent them.
+Parts of `proto.wire.messages`, whose rules hold here.
 """
 
 import msgspec

@@ -25,6 +25,8 @@ import socket
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeAlias, cast, runtime_checkable
 
+from msgspec.structs import replace
+
 from proto.wire.frames import FRAME_BYTES_MAX, BadFrame, FrameReader, encode_frames
 from proto.wire.messages import (
     PROTOCOL_VERSION,
@@ -37,6 +39,7 @@ from proto.wire.messages import (
     Values,
     Write,
 )
+from proto.wire.releases import RELEASE, TOO_OLD, is_too_old
 from proto.wire.transaction_messages import Together
 
 log = logging.getLogger(__name__)
@@ -162,7 +165,7 @@ class TcpLink(asyncio.Protocol):
     ) -> None:
         """Create. `on_refused` is called if the connection ends before both sides have said hello."""
         self._on_refused = on_refused
-        self._hello = hello
+        self._hello = replace(hello, release=RELEASE)
         self._handler = handler
         self._loop = loop
         self._opened = loop.time()
@@ -325,6 +328,9 @@ class TcpLink(asyncio.Protocol):
         roles = self._transport.get_extra_info(PEER_ROLES)
         if roles is not None and first.role not in roles:
             raise BadFrame(f"the peer's certificate does not allow the role {first.role!r}")
+        if is_too_old(first):
+            log.error("refused the %s %s: %s", first.role, first.name, TOO_OLD)
+            raise BadFrame("its release is too old")
         self.peer = first
         self._up = self._has_greeted = True
         if self._hello_timer is not None:

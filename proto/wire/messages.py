@@ -1,7 +1,7 @@
 """Messages of the hot path: what routers, admins and storage nodes say over a framed link.
 
 Every message is a msgpack array whose first element is its code (`tag`). msgspec checks every type while
-decoding, so what reaches a handler has the shape written here. Codes are never reused; a field is only ever
+decoding, so what reaches a handler has the shape written here. Codes are never reused (18, 46); a field is only ever
 added at the end, with a default, so that two versions understand each other. Opaque bytes inside (item
 bodies, log entries) are never re-encoded on the way.
 
@@ -135,6 +135,8 @@ class Reason(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 # --- link ------------------------------------------------------------------------------------------------
 
+NO_BATCH: Final = -1
+
 
 class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     """First message in each direction of a link. An empty cluster id means 'not known yet'.
@@ -142,8 +144,8 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     `address` and `grpc` are where a storage node's link and gRPC ports can be reached. `starts` counts the starts
     on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
     `acts_for` is the role of the client whose requests a storage node passes on over this link. `host` is a storage
-    node's machine; empty from older releases. So are `runs`, as in `disk_messages.LogHistory`, and `batch`, the
-    last durable batch of its log.
+    node's machine, `runs` are as in `disk_messages.LogHistory`, and `batch` is the last durable batch of its log,
+    which counts only with `runs`. A link over a socket fills in `release`; the previous release names none.
     """
 
     version: int
@@ -159,13 +161,14 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     acts_for: str = ""
     host: str = ""
     runs: tuple[tuple[str, int], ...] = ()
-    batch: int = 0
+    batch: int = NO_BATCH
+    release: str = ""
 
 
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
     """All raft messages one turn of a storage node has for a peer; opaque outside `raft`.
 
-    `durable_batch` is the last durable batch of the sender's log. Older releases send none, and skip it.
+    `durable_batch` is the last durable batch of the sender's log.
     """
 
     payload: bytes
@@ -301,14 +304,6 @@ class Stats(msgspec.Struct, array_like=True, tag=15, gc=False, frozen=True):
     group: int
 
 
-class Gathered(msgspec.Struct, array_like=True, tag=18, gc=False, frozen=True):
-    """A router's reply to `Gather`: `count` writes were held back for it. At 0, the leader asks ever less often."""
-
-    id: int
-    group: int
-    count: int
-
-
 # --- answers ---------------------------------------------------------------------------------------------
 #
 # The `position` of an answer is an index of the group's log: what the answer says, or did, is in every state that
@@ -409,7 +404,6 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
     partition remembers of its table's (`FeedBatch`). The feed ends at `feed_position`. For each other region,
     `sent` is its recorded progress, `sending` its present progress, and `unsent` the time of the oldest change that
     it lacks. All global indexes have the feed up to `indexed`. Only a global table has `deletions`.
-    Older releases give no `repair`.
     """
 
     id: int
@@ -488,16 +482,6 @@ class Behind(msgspec.Struct, array_like=True, tag=45, gc=False, frozen=True):
     id: int
 
 
-class Gather(msgspec.Struct, array_like=True, tag=46, gc=False, frozen=True):
-    """An older leader's request to a router to send its next writes in one frame, followed by `Gathered`.
-
-    Only nodes of 0.x send it, and hold their queue for up to 5 ms. Routers answer at once, and hold nothing back.
-    """
-
-    id: int
-    group: int
-
-
 Request: TypeAlias = (
     Discover
     | Get
@@ -508,7 +492,6 @@ Request: TypeAlias = (
     | ReadFeed
     | DescribeFeed
     | Stats
-    | Gathered
     | TellUse
     | AskUse
     | region_messages.AskVersions
@@ -535,7 +518,6 @@ Answer: TypeAlias = (
     | Unavailable
     | OutcomeUnknown
     | Behind
-    | Gather
     | StepReceived
     | TooLarge
     | Portions

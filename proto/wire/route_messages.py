@@ -1,4 +1,4 @@
-"""Messages with which a client finds its way to a leader. Only nodes with `features.ROUTES` are sent them.
+"""Messages with which a client finds its way to a leader.
 
 `messages.Forward` and `messages.Forwarded` carry the forwarded requests and their answers.
 """

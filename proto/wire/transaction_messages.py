@@ -101,7 +101,7 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         participants: All participants (DECIDE).
         timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the
             anchor's floor (CANCEL); 0: not known. The partition's further entries are later.
-        oldest_mark_us: The time of the oldest mark (DECIDE). Routers before 0.13.0 leave it out.
+        oldest_mark_us: The time of the oldest mark (DECIDE). 0: not known.
     """
 
     kind: StepKind

@@ -19,7 +19,7 @@ class Nearest(msgspec.Struct, array_like=True, gc=False, frozen=True):
         spec: The index's definition.
         vector: The packed search vector.
         filters: An item's body with the values that inline filters must have.
-        is_relayed: Whether the leader asks a follower, which must have `features.SHARED_VECTORS`.
+        is_relayed: Whether the leader asks a follower.
         is_standby: Whether that follower is only to use a standby copy, because the leader keeps the range itself.
     """
 

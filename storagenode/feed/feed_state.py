@@ -48,7 +48,7 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         sent: How far other regions have the changes; one for each that has a replica of the table.
         archived: How far the object store has the changes; None while the rules ask for no archive.
         forgotten_us: The time stamp of the newest deletion whose record was dropped; 0 if none was. All regions
-            then had every write up to that time. None: not known, because an older release has kept no account.
+            then had every write up to that time. None: no account was kept, so it is not known.
         recoveries: How often `quorate recover` has set this feed back, or an ancestor's before the split.
         repairs: How far the partition has what other regions have.
         holders: The streaming destinations for which records are kept (`holds`).
@@ -134,7 +134,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
         sources: What an index's partition remembers of these sources from now on.
         forgotten: Keyspace keys of items whose tombstones are no longer needed.
         archived: See `FeedState`; a value without a folder stands for no archive.
-        forgotten_us: The time stamp of the newest of those deletions. Releases before 0.13.0 leave it 0.
+        forgotten_us: The time stamp of the newest of those deletions. 0: not known.
     """
 
     rules: TableRules | None = None
@@ -279,7 +279,7 @@ def divided(
     A stream's open shard is closed, and each partition continues in a new shard that names it as its parent.
 
     Shards are named by their first position, so one without records cannot have a child in its own partition. The
-    leader therefore puts a filler record before the split. Releases up to 1.0.0rc1 do not, and all replicas must
+    leader therefore puts a filler record before the split. The previous release does not, and all replicas must
     apply their entries alike: the empty shard stays open, and the child's shard gets the same parent.
     """
     shards: list[StreamShard] = []

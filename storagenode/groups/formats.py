@@ -12,8 +12,8 @@
     base     := [index, term, manifest]
 
 Everything is msgpack. An entry is applied in the order arrivals, shares, departures. A closing entry and a manifest
-stand where older releases expect a partition's entry and state: to those, 127 is a version that they do not know.
-Releases up to 0.17.6 ignore the tails. They would not keep the log behind a base, so that has a version of its own.
+stand in the place of a partition's entry and state, and their versions tell them apart. A manifest may lack the
+tails. One with a base has a version of its own.
 """
 
 from typing import Final

@@ -497,7 +497,7 @@ class SharedGroup:
 
     @property
     def is_open(self) -> bool:
-        """Whether the group has a leader and all members have it, so older releases refuse their disks."""
+        """Whether the group has a leader and all members have it."""
         return self.leader is not None and len(self.standings) == len(self.nodes) - 1
 
     def has_lost_majority(self, given_up: Set[str]) -> bool:

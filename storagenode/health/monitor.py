@@ -12,7 +12,6 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
-from proto.wire.features import HEALTH
 from proto.wire.health_messages import AskHealth, Health
 from raft.group import Group, GroupId, Term
 from raft.host import MultiRaftHost
@@ -168,17 +167,13 @@ class HealthMonitor:
                 is_passed_over=bool(self.why_passed_over()),
                 is_asker_stuck=node_id in self.stuck_followers,
             )
-            self._tell(node_id, answer)
+            self._peers.tell(node_id, answer)
         elif message.asked_at > self._now():
             return  # the question was asked before this machine restarted
         elif node_id in self._neighbours:
             self._neighbours[node_id].take(message, self._now())
         else:
             self._neighbours[node_id] = _Neighbour(message, self._now())
-
-    def _tell(self, node_id: str, message: AskHealth | Health) -> None:
-        if self._peers.features_of(node_id) & HEALTH:
-            self._peers.tell(node_id, message)
 
     def _answers(self) -> dict[str, Health]:
         """Return the answers that still count, by node id."""
@@ -212,7 +207,7 @@ class HealthMonitor:
         if is_urgent or self._slowness.is_slow:
             self._hand_over(answers, is_urgent=is_urgent or not self._may_be_from_leading)
         for node_id in sorted(node_ids):
-            self._tell(node_id, AskHealth(self._now()))
+            self._peers.tell(node_id, AskHealth(self._now()))
 
     def _measure(self, elapsed_s: float, neighbours: list[_Neighbour]) -> None:
         host, disk = self._host, self._disk

@@ -58,7 +58,7 @@ class Wait:
 class Belong:
     """The decision to belong to a cluster with these catalog replicas; `replica_id` is ours, if we hold one.
 
-    `master_key_ids` are those that the other nodes have named for their disks. Older releases name none.
+    `master_key_ids` are those that the other nodes have named for their disks.
     """
 
     cluster_id: str
@@ -157,16 +157,12 @@ def _founding_replica(
 
 
 def _first_members(disks: Mapping[str, Report]) -> list[str]:
-    """Names of the nodes that hold the catalog: in different zones, then on different hosts, then by name.
-
-    Hosts count only if all nodes report one: an older release knows none, and must choose the same members.
-    """
-    knows_hosts = all(disk.host for disk in disks.values())
+    """Names of the nodes that hold the catalog: in different zones, then on different hosts, then by name."""
     members: list[str] = []
 
     def rank(name: str) -> tuple[bool, bool, str]:
         disk, chosen = disks[name], [disks[member] for member in members]
-        shares_host = knows_hosts and any(other.host == disk.host for other in chosen)
+        shares_host = any(other.host == disk.host for other in chosen)
         return any(other.az == disk.az for other in chosen), shares_host, name
 
     for _ in range(min(CATALOG_REPLICAS_MAX, len(disks))):

@@ -6,6 +6,7 @@ import msgspec
 
 from proto.wire import features
 from proto.wire.messages import PROTOCOL_VERSION, Hello
+from proto.wire.releases import RELEASE
 from storagenode.data_directory import ENCRYPTED_VERSION, Identity
 from storagenode.network.peers import STORAGE_ROLE
 
@@ -20,6 +21,7 @@ _ALWAYS = (
     | features.HEALTH
     | features.SHARED_VECTORS
 )
+"""The previous release tests these bits."""
 
 
 class Presence:
@@ -80,6 +82,7 @@ class Presence:
             self.starts,
             self._features,
             host=self.host or identity.name,
+            release=RELEASE,
         )
 
     def client_hello(self) -> Hello:

@@ -18,7 +18,6 @@ from typing import Final, Protocol
 from msgspec.structs import replace
 
 from proto.wire.disk_messages import DiskReport, HeldReplica, LogHistory, Watermark
-from proto.wire.features import DISK_REPORTS
 from proto.wire.messages import Hello
 from raft.group import NodeId
 from runtime.rotation import in_turn
@@ -170,7 +169,7 @@ class Rollbacks:
             self._tell(hello.node_id)
 
     def _tell(self, peer: str) -> None:
-        if self._peers.features_of(peer) & DISK_REPORTS:
+        if self._peers.reachable(peer):
             self._peers.tell(peer, self._report(peer, has_replicas=peer in self._peers.gone_back))
 
     def _report(self, peer: str, *, has_replicas: bool) -> DiskReport:

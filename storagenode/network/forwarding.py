@@ -15,9 +15,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from proto.wire import features
 from proto.wire.link import Link
-from proto.wire.messages import Forward, Forwarded, Gathered, Hello, Message, Unavailable
+from proto.wire.messages import Forward, Forwarded, Hello, Message, Unavailable
 from proto.wire.route_messages import EndForwarding, ForwardingOpen, OpenForwarding
 from runtime.cluster.environment import Dial, Environment
 from storagenode.data_directory import Peer
@@ -147,7 +146,7 @@ class _ForwardedLink:
         link, request = self._link, message.request
         if link is None:
             self.end()
-        elif isinstance(request, Gathered) or not (link.is_congested or self._client.is_congested):
+        elif not (link.is_congested or self._client.is_congested):
             self._is_used = True
             link.send(request)
         else:
@@ -156,10 +155,10 @@ class _ForwardedLink:
             )
 
     def on_up(self, link: Link) -> None:
-        """Check the node that answered at the address. An older release would ignore `acts_for`."""
+        """Check the node that answered at the address."""
         peer = link.peer
         is_meant = (peer.role, peer.node_id) == (STORAGE_ROLE, self._node_id)
-        if self._is_ended or not is_meant or not peer.features & features.ROUTES:
+        if self._is_ended or not is_meant:
             link.close("no detour")
             self.end()
             return

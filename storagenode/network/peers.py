@@ -59,6 +59,7 @@ class Peers:
         own_batch: Returns the last durable batch of this node's log.
         batches: The last durable batch of each peer's log, as its latest batch of Raft has named it.
         gone_back: The peers whose disks went back in time. Their batches do not count.
+        outdated: The peers whose release is too old. They are sent no batches, and theirs do not count.
         is_suspended: Whether this node's disk went back in time. It then sends and takes no batches.
     """
 
@@ -102,6 +103,7 @@ class Peers:
         self.own_batch: Callable[[], int] = lambda: 0
         self.batches: dict[str, int] = {}
         self.gone_back: set[str] = set()
+        self.outdated: set[str] = set()
         self.is_suspended = False
 
     # --- life ---
@@ -190,7 +192,7 @@ class Peers:
     def send(self, node: NodeId, payload: bytes) -> None:
         """Send one raft batch; lost when there is no link."""
         link = self._links.get(node)
-        if link is not None and not self.is_suspended:
+        if link is not None and not self.is_suspended and node not in self.outdated:
             link.send_now(RaftBatch(payload, self.own_batch()))
 
     def tell(self, node_id: str, message: Message) -> None:
@@ -291,7 +293,7 @@ class Peers:
         """Whether raft batches from this link count."""
         node_id = link.peer.node_id
         return self._inbound.get(node_id) is link and not (
-            self.is_suspended or node_id in self.gone_back
+            self.is_suspended or node_id in self.gone_back or node_id in self.outdated
         )
 
     def take_disk_report(self, link: Link, report: DiskReport) -> None:

@@ -32,8 +32,8 @@ no writes: it divides the partition (`splits`), and its counters are those of wh
 an open shard has no records (`leading.feed`). A little before that, an entry asks every replica for a checkpoint,
 so that the one which a split needs has little to do.
 
-Everything is msgpack. A version is never reused; old versions stay readable; fields are added at the end, and older
-releases do not see them. What must not be missed by them comes with a new version. That stands first in every one.
+Everything is msgpack. A version is never reused; old versions stay readable; fields are added at the end, and the
+previous release does not see them. What it must not miss comes with a new version. That stands first in every one.
 """
 
 import contextlib
@@ -55,7 +55,7 @@ STATE_VERSION = 1
 TIMED_VERSION = 2
 """The version of an entry whose deletions get a stored time (`versions`), and of every state after such an entry.
 
-The fields are those of version 1. The number keeps older releases from records that they would take for damage.
+The fields are those of version 1.
 """
 
 Decoded = TypeVar("Decoded")

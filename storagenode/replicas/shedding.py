@@ -1,7 +1,7 @@
 """The two rules by which a node sheds load: nobody waits for the work any more, or its queue stays old.
 
 Routers keep the queues of nodes far shorter than `TARGET_S`. The second rule is for when they fail to, because they
-are very many or of an older release.
+are very many.
 """
 
 from math import inf

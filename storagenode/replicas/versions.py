@@ -9,8 +9,7 @@ That record stays if the item is written again, and is then the older one. Table
 
 A tombstone is forgotten by the time at which this region stored it. For a client's deletion that is its time stamp.
 Another region's may arrive late, and an expiry has the version just above the one that expired (`expiry_version`),
-so these two have a stored time. Older releases take that form for damage, so only a log entry of `TIMED_VERSION`
-writes it.
+so these two have a stored time. Only a log entry of `TIMED_VERSION` writes that form.
 """
 
 import struct

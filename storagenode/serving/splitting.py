@@ -93,10 +93,8 @@ class Splitter:
         node: Node,
         engine: Engine,
         spawn: Callable[[Awaitable[None]], object],
-        recounts: Callable[[str], bool] = lambda node_id: True,
     ) -> None:
-        """Create; `spawn` runs a background task, and `recounts` says whether a node corrects estimates."""
-        self._recounts = recounts
+        """Create; `spawn` runs a background task."""
         self._reads = PacedReads()
         self.splits = 0
         self._node = node
@@ -208,8 +206,7 @@ class Splitter:
             return stale
         try:
             start = await self._start(replica, request.at, request.by_load)
-            members = replica.configuration.members
-            is_estimate = _is_large(replica) and all(self._recounts(m.node_id) for m in members)
+            is_estimate = _is_large(replica)
             if is_estimate:
                 tally = self._estimate(replica, start)
             else:

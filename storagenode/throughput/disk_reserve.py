@@ -17,7 +17,6 @@ from typing import Final, Protocol
 
 from datamodel.errors import ServiceUnavailableError
 from proto import control_pb2
-from proto.wire.features import DISK_RESERVE
 from proto.wire.group_messages import DiskFull
 from proto.wire.link import Link
 from proto.wire.messages import CHECK, DELETE, Hello, Message, Refused, Unavailable, Write
@@ -128,8 +127,7 @@ class DiskReserve:
         if now - self._told_at >= TELL_S:
             self._told_at = now
             for peer in self._peers.up():
-                if peer.features & DISK_RESERVE:
-                    self._peers.tell(peer.node_id, DiskFull())
+                self._peers.tell(peer.node_id, DiskFull())
         return POLL_S_MIN
 
     def handle(self, node_id: str) -> None:

@@ -110,7 +110,7 @@ class GivenUp(msgspec.Struct, array_like=True, tag=7, gc=False, frozen=True):
 
     Attributes:
         transaction: The transaction's id.
-        generation: That of tokens when it was made. Releases before 0.13.0 let it expire with these.
+        generation: That of tokens when it was made.
         marked_us: The time of the newest mark that may have been released because of this record.
     """
 

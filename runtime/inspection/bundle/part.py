@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec import DecodeError, Struct, json
 
+from proto.wire.releases import RELEASE
 from runtime.inspection.bundle.log_lines import RecentLines
 from runtime.inspection.bundle.metrics import allowed_samples
 from runtime.inspection.bundle.settings import shown_settings
@@ -20,8 +21,6 @@ from runtime.process.observability import PIECE_BYTES, TURN_S
 from runtime.process.platform import Platform
 
 TOPIC: Final = "bundle"
-RELEASE: Final = "1.0.0rc1"
-"""Repeats `quorate.__version__`. Installed metadata would change under a process that still runs."""
 LOG, METRICS, SETTINGS, STACKS = "log.jsonl", "metrics.txt", "settings.json", "stacks.txt"
 FILES: Final = (LOG, METRICS, SETTINGS, STACKS)
 FILE_LENGTH_MAX: Final = 2 << 20

@@ -205,8 +205,7 @@ _decode = msgspec.msgpack.Decoder(tuple[str, str, list[Reason]]).decode
 def refused_results(refusal: Refusal, actions: int) -> list[ActionResult]:
     """Return the results that the request memory keeps for a refusal: one more than there are actions.
 
-    Older releases read this as a completed write whose results are forgotten. A refusal that carries items keeps
-    nothing, since they can be large.
+    A refusal that carries items keeps nothing, since they can be large.
     """
     if any(reason.item is not None for reason in refusal.reasons):
         return []

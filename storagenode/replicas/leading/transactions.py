@@ -504,7 +504,7 @@ class LeaderTransactions(EntryPart):
         assert isinstance(effect, Effect), effect  # nothing that was decided is refused
         effect.results = []
         if self._feed.is_archived:
-            # A router of an older release does not ensure that the decision is later than the mark.
+            # A stored decision may have no time, or one from before the mark.
             effect.decided_us = max(step.timestamp, prepared.timestamp + 1)
         if not effect.is_unfinished:
             effect.transaction = [Released(prepared.transaction)]

@@ -2,7 +2,7 @@
 
 A page reads one consistent state of the engine (its cursor), however many steps it takes. It ends after the item
 that reaches the request's `limit` or `size_limit`, or at the end of the range. It is cut short where its items
-would exceed `answer_max`; the caller then asks again. Routers before 0.15.0 continue from there.
+would exceed `answer_max`; the caller then asks again.
 """
 
 from collections.abc import Mapping

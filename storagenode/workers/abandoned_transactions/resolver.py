@@ -53,8 +53,6 @@ STEP_TIMEOUT_S: Final = 2.0
 """Timeout of one step. It outlasts an election, and a later round repeats a step that has failed."""
 AT_ONCE_MAX: Final = 200
 """Maximum transactions that a node is ending at a time."""
-GENERATION_S_MIN: Final = 10.0
-"""Minimum length of a generation: replicas of releases before 0.13.0 forget given-up transactions with it."""
 TOKENS_KEPT_S: Final = 600.0
 """Default minimum time that the token of a finished request is remembered (the service: ten minutes)."""
 DROP_KEYS: Final = 500
@@ -62,7 +60,7 @@ DROP_KEYS: Final = 500
 DROP_ROUNDS: Final = 20
 """Interval for ageing and dropping tokens, as a multiple of `INTERVAL_S`."""
 LONG_AGO: Final = 1
-"""Stands for the time of a decision that an older release has made."""
+"""Stands for the time of a stored decision that has none."""
 
 
 class Cluster(Protocol):
@@ -127,7 +125,7 @@ class TransactionResolver:
         self._now = now
         self._connect = connect
         self._spawn = spawn
-        self._generation_s = max(tokens_kept_s, GENERATION_S_MIN)
+        self._generation_s = tokens_kept_s
         self._ending: set[tuple[int, bytes, int]] = set()
         self._generations: dict[int, tuple[int, float]] = {}
         self._old_tokens = Leftovers(engine, DROP_KEYS)

@@ -467,12 +467,9 @@ class IndexComparer:
             chunks = self._ask(node.grpc, request)
             try:
                 async with asyncio.timeout(ANSWER_S):
-                    head = await anext(chunks)
+                    await anext(chunks)
             except (NotComparable, TimeoutError, StopAsyncIteration):
                 continue  # not the leader, or not there
-            if (items.entries_start or items.entries_end) and not head.takes_ranges:
-                await chunks.aclose()
-                raise NotComparable(f"group {target.group} is led by an older release")
             # The child of a split at just this position is not stopped, so the target may have later changes of it.
             if any(
                 s.position <= stop.at and s.child.start < items.end for s in replica.past_splits

@@ -18,6 +18,7 @@ from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
 from proto import control_pb2
 from proto.wire.frames import FrameReader, encode_frame
 from proto.wire.messages import PROTOCOL_VERSION, Hello, Page, Query
+from proto.wire.releases import RELEASE
 from tests.bench.healing.nodes import ANSWER_S, POLL_S, Nodes
 from tests.bench.sizes.clients import BATCH_ITEMS, BATCHES_IN_FLIGHT, BatchWriter, Client, Items
 from tests.cluster.fault_table import create_table
@@ -141,7 +142,11 @@ def _items_of(address: str, partition: control_pb2.Partition) -> Iterator[dict[s
     host, _, port = address.rpartition(":")
     start, frames = partition.start, FrameReader()
     with socket.create_connection((host, int(port)), ANSWER_S) as link:
-        link.sendall(encode_frame([Hello(PROTOCOL_VERSION, "", "router", "bench", "bench", "az1")]))
+        link.sendall(
+            encode_frame(
+                [Hello(PROTOCOL_VERSION, "", "router", "bench", "bench", "az1", release=RELEASE)]
+            )
+        )
         while True:
             link.sendall(encode_frame([Query(1, partition.group, start, partition.end, False)]))
             page = None

@@ -12,11 +12,9 @@ from admin.control.splits import splitter
 from admin.control.splits.split_jobs import leave_split
 from datamodel.items.key_encoding import index_of_key
 from datamodel.items.stored_items import LockedRecord
-from proto.wire import features
 from router.admission import answer_budget
 from router.operations import search_vectors
 from router.routing.index_freshness import IndexFreshness
-from storagenode.network.peers import Peers
 from storagenode.replicas.reads import reading
 from storagenode.replicas.reads.vectors import searches
 from storagenode.replicas.reads.vectors.ranges import VectorRange
@@ -239,16 +237,3 @@ def test_an_index_splits_for_memory_uses_that_of_all_nodes_and_is_refused_beyond
     assert status == 400
     assert "Raise --vector-memory-mb" in answer["message"]
     assert vectors.is_refusing
-
-
-def test_older_nodes_are_told_nothing_and_load_when_they_lead(scene, monkeypatch):
-    features_of = Peers.features_of
-    monkeypatch.setattr(
-        Peers, "features_of", lambda *of: features_of(*of) & ~features.SHARED_VECTORS
-    )
-    scene.check_search()
-    scene.world.run(scene.world.now + 2.5)
-    old = next(node for node in scene.cluster.nodes if node is not scene.leader())
-    assert not scene.warm(old)
-    scene.hand_over(old)
-    scene.check_search()

@@ -3,13 +3,15 @@
 import asyncio
 import socket
 import time
+from contextlib import suppress
 from unittest import mock
 
 import pytest
 import uvloop
 
+import quorate
 from proto.wire import link as link_module
-from proto.wire.frames import encode_frames
+from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.link import LinkDialer, serve_links
 from proto.wire.messages import PUT, Action, Discover, Get, Hello, Refused, Value, Values, Write
 
@@ -84,6 +86,31 @@ def test_one_turn_is_one_frame_and_order_holds():
         server.close()
 
     run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("rest", "is_up"),
+    [([], False), ([[], 0], True), ([[], -1, "2.0.0"], True)],
+    ids=["0.17.5", "1.0.0rc1", "a later release"],
+)
+def test_a_peer_from_before_the_previous_release_is_refused_with_advice(caplog, rest, is_up):
+    fields = [1, 1, "c", "router", "r.1", "r", "az1", "", "", 0, 0, "", "", *rest]
+
+    async def scenario():
+        echo = Echo()
+        server, address = await start(echo)
+        reader, writer = await asyncio.open_connection(*address.split(":"))
+        ((theirs,),) = FrameReader().feed(await reader.read(1000))
+        assert theirs.release == quorate.__version__
+        writer.writelines(encode_frames([fields, Get(1, 0, b"k", True)]))
+        with suppress(ConnectionError):
+            assert bool(await reader.read(1000)) is is_up
+        assert bool(echo.up) is is_up
+        writer.close()
+        server.close()
+
+    run(scenario())
+    assert ("refused the router r" in caplog.text and "Stop all" in caplog.text) is not is_up
 
 
 def test_a_large_message_is_noticed_before_it_is_whole_and_what_waits_is_known():

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from proto.wire.features import DISK_RESERVE
 from proto.wire.messages import Refused, Unavailable, Write
 from raft.wire import Append, decode_batch, encode_batch
 from storagenode.throughput.disk_reserve import BELIEVED_S, REFUSED_FOR_S, DiskReserve
@@ -24,8 +23,7 @@ class Disks(World):
         self.reserve = DiskReserve("node-1", self, lambda: self.free, RESERVE, self.environment.now)
 
     def up(self):
-        features = {"node-2": DISK_RESERVE, "node-3": 0}
-        return [SimpleNamespace(node_id=name, features=bits) for name, bits in features.items()]
+        return [SimpleNamespace(node_id=name) for name in ("node-2", "node-3")]
 
     def tell(self, node_id, message):
         self.told.append(node_id)
@@ -90,7 +88,7 @@ def test_a_full_node_says_so_until_it_has_clearly_more_than_its_reserve(disks):
         disks.measure(free)
         states.append(disks.reserve.is_full)
     assert states == [False, True, True, False]
-    assert disks.told == ["node-2", "node-2"], "an older release would close the link"
+    assert disks.told == ["node-2", "node-3"] * 2
     disks.reserve.handle("node-2")
     disks.environment.advance(BELIEVED_S)
     disks.reserve.look()

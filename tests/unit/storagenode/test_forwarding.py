@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from proto.wire.features import ROUTES
 from proto.wire.messages import Forward, Forwarded, Get, Unavailable, Value
 from proto.wire.route_messages import EndForwarding, ForwardingOpen, OpenForwarding
 from storagenode.data_directory import Peer
@@ -33,12 +32,11 @@ class Rig:
         self.forwarding.take(self.client, message)
         return self.client.take()
 
-    def open(self, node_id="n2", features=ROUTES):
+    def open(self, node_id="n2"):
         """Request forwarding link 1, and let a node send its hello at the far end."""
         assert self.ask(OpenForwarding(1, "n2")) == []
         self.dialer = self.world.dialers["h2:1"]
         self.far = FakeLink("storagenode", node_id)
-        self.far.peer = replace(self.far.peer, features=features)
         self.dialer.handler.on_up(self.far)
         return self.client.take()
 
@@ -74,9 +72,8 @@ def test_what_is_refused_is_not_dialled(rig, monkeypatch):
     assert not rig.world.dialers
 
 
-@pytest.mark.parametrize("far", [{"node_id": "n3"}, {"features": 0}])
-def test_another_node_or_an_older_release_is_sent_nothing(rig, far):
-    assert rig.open(**far) == [EndForwarding(1)]
+def test_another_node_is_sent_nothing(rig):
+    assert rig.open("n3") == [EndForwarding(1)]
     assert rig.ask(Forward(1, GET)) == [EndForwarding(1)]
     assert (rig.far.take(), rig.dialer.stopped) == ([], True)
 

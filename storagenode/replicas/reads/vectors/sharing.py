@@ -27,7 +27,6 @@ from typing import Final, Protocol
 from msgspec.structs import replace
 
 from datamodel.errors import ValidationError, error_for_code
-from proto.wire import features
 from proto.wire.messages import Message, Page, Query, Refused, Unavailable
 from proto.wire.overload import DEADLINE_PASSED
 from proto.wire.vector_messages import NO_ROOM, KeptRange, VectorsKept
@@ -167,11 +166,11 @@ class VectorSharing:
         )
 
     def _others(self, replica: IndexReplica) -> list[str]:
-        """Return the nodes of a partition's other replicas that are reached and take part, in a fixed order."""
+        """Return the nodes of a partition's other replicas that are reached, in a fixed order."""
         return sorted(
             member.node_id
             for member in replica.configuration.members
-            if self._peers.features_of(member.node_id) & features.SHARED_VECTORS
+            if self._peers.reachable(member.node_id)
         )
 
     def _misses_follower(self, replica: IndexReplica) -> bool:
@@ -275,5 +274,4 @@ class VectorSharing:
                     reports[node_id].append(kept)
         told, self._told = self._told, set(reports)
         for node_id in sorted(told | self._told):
-            if self._peers.features_of(node_id) & features.SHARED_VECTORS:
-                self._peers.tell(node_id, VectorsKept(reports[node_id]))
+            self._peers.tell(node_id, VectorsKept(reports[node_id]))

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from proto.wire import features
 from storagenode.joining import rollbacks
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import Image, call, contents, create, image_of, put
@@ -248,11 +247,10 @@ def test_power_loss_is_no_rollback(scene):
     scene.check()
 
 
-def test_a_lost_file_and_a_time_under_an_older_release_are_no_rollback(monkeypatch, scene):
+def test_a_lost_file_and_an_outdated_one_are_no_rollback(monkeypatch, scene):
     node = scene.nodes[1]
     scene.stop(node)
     with monkeypatch.context() as older:
-        older.setattr(features, "DISK_REPORTS", 0)
         older.setattr(type(node.product), "_build_rollbacks", lambda _: None)
         node.restart()
         node.product.core.peers.own_batch = lambda: 0

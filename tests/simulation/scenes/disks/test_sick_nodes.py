@@ -10,10 +10,7 @@ import pytest
 from cli.operating.status import render_status
 from cli.operating.wholeness import lacking
 from datamodel.catalog.rows import CATALOG_GROUP
-from proto.wire import features
 from storagenode.health import judgement
-from storagenode.health.monitor import HealthMonitor
-from storagenode.network.peers import Peers
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.scenes.sites import UNEQUAL
 from tests.simulation.scenes.test_sites import TABLE, Sites, sites
@@ -302,12 +299,3 @@ def test_a_distant_site_is_not_slow(tmp_path, setting_ms):
     round_trips = dict.fromkeys(UNEQUAL, 0.12) | {("az0", "az1"): 0.0}
     with sites(tmp_path, round_trips, setting_ms) as here:
         assert_nothing_moves(here)
-
-
-def test_nodes_of_an_older_release_are_sent_nothing_about_health(tmp_path, monkeypatch):
-    features_of, received = Peers.features_of, []
-    monkeypatch.setattr(Peers, "features_of", lambda *of: features_of(*of) & ~features.HEALTH)
-    monkeypatch.setattr(HealthMonitor, "receive", lambda *message: received.append(message))
-    with one_site(tmp_path) as here:
-        assert lacking(here.status()) == ""
-        assert not received

@@ -220,8 +220,7 @@ class OneNode:
 
 async def run_split(world, *, meanwhile=lambda: None, takes_checkpoints=lambda: True, **kwargs):
     """Split as the control plane asks, with the log and the loop going on."""
-    recounts = kwargs.pop("recounts", lambda node_id: True)
-    splitter = Splitter(OneNode(world.replica), world.engine, asyncio.ensure_future, recounts)
+    splitter = Splitter(OneNode(world.replica), world.engine, asyncio.ensure_future)
     split = splitter.split(GroupId(7), 8, 2, kwargs.pop("at", b""), by_load=False, **kwargs)
     return await beside_the_log(world, split, meanwhile, takes_checkpoints)
 
@@ -449,12 +448,6 @@ def test_a_split_voids_a_recount_that_is_under_way(large):
     assert (large.replica.end, large.replica.is_estimated) == (b"f", True)
 
 
-def test_beside_an_older_release_a_large_partition_is_counted_first(large):
-    asyncio.run(run_split(large, recounts=lambda node_id: node_id != "node-3"))
-    assert not large.replica.is_estimated
-    assert counters(large.replica) == stored(large, b"a", large.replica.end)
-
-
 @pytest.mark.parametrize(
     "keys",
     [
@@ -588,10 +581,11 @@ def test_a_recount_goes_on_when_its_snapshot_expires(large, monkeypatch):
     assert counters(large.replica) == stored(large, b"a", b"x")
 
 
-def test_a_split_whose_snapshot_expires_is_deferred(large):
+def test_a_split_whose_snapshot_expires_is_deferred(large, monkeypatch):
+    monkeypatch.setattr(splitting, "_is_large", lambda _: False)  # so that it counts
     expire_after(large.engine, 1)
     with pytest.raises(splitting.SplitDeferred, match="too little room"):
-        asyncio.run(run_split(large, at=b"b2", recounts=lambda _: False))
+        asyncio.run(run_split(large, at=b"b2"))
     assert (large.replica.splitting.tally, large.replica.status.fault) == (None, None)
 
 
