@@ -31,8 +31,8 @@ class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
     `previous_index` 0 verifies nothing: it is a heartbeat, and its `commit` moves nothing. `sequence` and `sent_at`
     (the leader's own clock) come back in the ack; `sequence` 0 asks for no ack. `follower_lease_ms` and
-    `election_timeout_ms` are what the leader requests (see `timing.py`). All members and learners have the log up to
-    `common_index` (`compaction.py`).
+    `election_timeout_ms` are what the leader requests (see `timing.py`). All members and learners have the log up
+    to `common_index` (`compaction.py`).
     """
 
     group: Natural

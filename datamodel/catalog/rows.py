@@ -173,10 +173,10 @@ class NodeRow:
     """A storage node's disk and where its process listens (each `host:port`, empty when it does not).
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
-    other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
-    `can_convert`: it knows fences, and copies between clusters. `can_repair`: it pulls and serves repairs of global
-    tables. `keeps_deletions`: it remembers those of a global table without other replicas. Only the node itself
-    writes its row, so no admin can drop these.
+    other nodes, if it names one. `encrypts`: it had a node key when it started. `keeps_deletions`: it
+    remembers those of a global table without other replicas. Every node sets `can_encrypt`, `can_convert` and
+    `can_repair`, since the previous release tests them. Only the node itself writes its row, so no admin can drop
+    any of these.
     """
 
     node_id: str

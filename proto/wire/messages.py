@@ -1,9 +1,9 @@
 """Messages of the hot path: what routers, admins and storage nodes say over a framed link.
 
 Every message is a msgpack array whose first element is its code (`tag`). msgspec checks every type while
-decoding, so what reaches a handler has the shape written here. Codes are never reused (18, 46); a field is only ever
-added at the end, with a default, so that two versions understand each other. Opaque bytes inside (item
-bodies, log entries) are never re-encoded on the way.
+decoding, so what reaches a handler has the shape written here. Codes are never reused (18 and 46 are spent); a
+field is only ever added at the end, with a default, so that two versions understand each other. Opaque bytes inside
+(item bodies, log entries) are never re-encoded on the way.
 
 Requests carry an `id` that is unique on their link; the answer repeats it. `timeout_ms`: left when it was sent.
 """

@@ -11,7 +11,6 @@ from datamodel.errors import ServiceUnavailableError
 from datamodel.services.kms.policies import key_policy
 from router.access.authorisation import PermissionDenied, authorise, check_permission
 from router.context import Call
-from runtime.cluster.new_tables import check_nodes_have
 from runtime.encryption.key_permissions import enforce_from_first_key
 from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
 
@@ -32,7 +31,6 @@ async def find_key(reference: str, table_name: str, call: Call) -> KeyName | Non
         return None
     services = call.services
     view = services.catalog.view
-    check_nodes_have("a KMS key", view)  # before the search, which may create the managed key
     try:
         key = await services.access.table_keys.find(reference, table_name)
     except KeyRefused as error:

@@ -41,7 +41,7 @@ from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, left_s, new_uuid, now_ms
 from runtime.cluster.catalog import RowWrite, WritePlan, insert
 from runtime.cluster.members import check_migrated, member_writes, record_writes
-from runtime.cluster.new_tables import check_nodes_can_hold, creation
+from runtime.cluster.new_tables import creation
 
 
 async def exchange(request: ExchangeRequest, services: Services) -> ExchangeResponse:
@@ -85,18 +85,15 @@ async def _merge(
         changed = heard(changed, news.region, members_of(news))
         if not own_member(replication_of(changed)).has_ended:
             changed = with_their_settings(changed, news.settings, now_ms(call))
-    return await merge_writes(table, changed, theirs, call), _answer_of(changed)
+    return await merge_writes(table, changed, call), _answer_of(changed)
 
 
 async def merge_writes(
-    table: TableDescription, changed: TableDescription, theirs: TableDescription, call: Call
+    table: TableDescription, changed: TableDescription, call: Call
 ) -> list[RowWrite]:
     """Set up auto scaling for a table that has merged another region's row, and return the table's writes."""
     view = call.services.catalog.view
     if changed is not table and table.serves_items:
-        # A new index may have to wait for its turn here, and the job that adds it then can refuse nothing.
-        check_nodes_can_hold(replace(theirs, encryption=None), view, table)
-        check_nodes_can_hold(changed, view, table)
         # This comes first, because the table's row is what says that it is done.
         await set_targets(targets_to_set(changed, table.replication), call)
     return member_writes(view, table, changed, now_ms(call))
@@ -138,10 +135,9 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
     catalog, now = call.services.catalog, now_ms(call)
     replication = first_replication(replication_of(theirs), call.services.region)
     draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
-    check_nodes_can_hold(draft, catalog.view)  # before auto scaling is set up for it
     await set_targets(targets_to_set(draft, None), call)
     counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
-    table, rows = creation(draft, counter, catalog.view)
+    table, rows = creation(draft, counter)
     jobs = replication_job(table, now), sharing_job(table, now)
     return [*rows, *map(insert, jobs)], _answer_of(table)
 

@@ -16,7 +16,6 @@ from router.operations.kms_keys import find_key
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
-from runtime.cluster.new_tables import why_nodes_are_old
 
 
 class _Region(RequestContext):
@@ -57,14 +56,13 @@ async def describe_table(
             return DescribeTableResponse(kms_key_refusal=error.message)
     table = await fetch_table(name, call, left_s(call))
     if table is None:
-        return DescribeTableResponse(why_nodes_are_old=why_nodes_are_old(services.catalog.view))
+        return DescribeTableResponse()
     sizes = await services.regional.size_of(table)
     targets = await fetch_table_targets(name, call)
     policy = await services.catalog.fetch(
         ResourcePolicyRow, policy_row_name(table.table_id), left_s(call)
     )
     return DescribeTableResponse(
-        why_nodes_are_old=why_nodes_are_old(services.catalog.view),
         resource_policy="" if policy is None else policy.document,
         description=msgspec.json.encode(row_item(table)),
         item_count=sizes.item_count,

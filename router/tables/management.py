@@ -39,7 +39,6 @@ from runtime.cluster.catalog import (
     insert,
     update,
 )
-from runtime.cluster.new_tables import check_nodes_can_hold
 
 _T = TypeVar("_T")
 BillingRequest = TypeVar("BillingRequest", CreateTableInput, UpdateTableInput)
@@ -204,7 +203,6 @@ async def change_table(
         changed, further = change(table)
         if changed is table and not further:
             return [], table
-        check_nodes_can_hold(changed, call.services.catalog.view, table)
         return [update(changed), *further], changed
 
     return await change_catalog(call, plan)

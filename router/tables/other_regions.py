@@ -1,7 +1,6 @@
 """Asking the routers of other regions while a request waits. What must reach them in the end is left to jobs."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -60,19 +59,6 @@ async def describe_elsewhere(region: str, name: str, call: Call) -> FoundTable |
         msgspec.json.decode(each, type=ScalableTarget) for each in answer.scalable_targets
     )
     return FoundTable(table, answer.item_count, targets, answer.resource_policy)
-
-
-async def check_vectors_elsewhere(region: str, name: str, call: Call) -> None:
-    """Raise `ValidationError` if a region's storage nodes could not hold a vector index of the named table.
-
-    A region that does not answer checks for itself when it hears of the index.
-    """
-    with suppress(RegionUnavailable):
-        answer = await _ask(replication_pb2.DescribeTableRequest(table_name=name, to=region), call)
-        if answer.why_nodes_are_old:
-            raise ValidationError(
-                f"A table cannot have a vector index in {region} yet: {answer.why_nodes_are_old}"
-            )
 
 
 async def find_key_elsewhere(region: str, name: str, reference: str, call: Call) -> KeyName:

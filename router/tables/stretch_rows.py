@@ -34,7 +34,6 @@ from router.tables.management import (
     now_ms,
 )
 from runtime.cluster.catalog import CatalogUnavailable, WritePlan, insert, update
-from runtime.cluster.new_tables import check_nodes_can_hold
 
 
 def stretch_cluster(call: Call) -> Cluster:
@@ -118,7 +117,6 @@ async def change_shared_settings(
         if after is before:
             return [], stretch
         after = with_client_change(before, after)
-        check_nodes_can_hold(after, cluster.catalog.view, stretch)
         jobs = change_jobs(stretch, after, now_ms(call))
         return [update(after), *map(insert, jobs)], after
 

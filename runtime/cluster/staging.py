@@ -42,7 +42,7 @@ async def plan_staging(
             if row.source_backup_arn
             else "Point-in-time recovery of the source table has been switched off"
         )
-    staged, writes = creation(draft, counter, stretch.view)
+    staged, writes = creation(draft, counter)
     restore = RestoreRow(
         staged.table_id,
         staged.name,

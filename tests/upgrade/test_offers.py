@@ -40,6 +40,11 @@ OF_0_X_REGIONS = re.compile(
     r"grpc \S+\.(Passed|ShareTableRe|Replication/Passed|BeatRequest\.horizon_us)"
 )
 """What only regions of releases 0.x said to one another."""
+OF_OLD_FORMATS = re.compile(
+    r".*(--data-format-max|--no-shared-groups|QUORATE_DATA_FORMAT_MAX|QUORATE_NO_SHARED_GROUPS"
+    r"|DescribeTableResponse\.why_nodes_are_old|FetchSnapshotRequest\.crc32)\b"
+)
+"""What held a storage node at a format of releases 0.x, or spoke with one."""
 
 
 @pytest.fixture(scope="module")
@@ -52,5 +57,6 @@ def test_what_was_offered_is_still_there(today, kind):
     lines = {line for path in OFFERED.glob("*.txt") for line in path.read_text().splitlines()}
     recorded = {line for line in lines if line.startswith(f"{kind} ")} - WITHDRAWN
     recorded -= set(filter(OF_0_X_REGIONS.match, recorded))
+    recorded -= set(filter(OF_OLD_FORMATS.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

@@ -57,7 +57,6 @@ from datamodel.policies.moving import UnmovablePolicy
 from datamodel.services.alarms.backups import alarm_notes, moved_alarms, other_alarms
 from proto.admin_pb2 import RestoreClusterRequest, RestoreTableRequest
 from runtime.access.secret_cipher import SecretCipher
-from runtime.cluster.new_tables import check_nodes_can_hold
 
 Request: TypeAlias = RestoreClusterRequest | RestoreTableRequest
 
@@ -314,8 +313,7 @@ class Drafter:
             try:
                 if planned.attachments is not None:
                     check_policies(planned.attachments, source, arns, now_ms)
-                draft = replace(draft_of(planned, now_ms), encryption=source.encryption)
-                check_nodes_can_hold(draft, target.view)
+                draft = draft_of(planned, now_ms)
                 if draft.billing_mode == "PROVISIONED":
                     check_provisioned(draft, tables, target.region)
                     tables.append(draft)

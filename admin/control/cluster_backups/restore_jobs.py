@@ -252,7 +252,7 @@ class RestoreJobs:
         )
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
         try:
-            table, writes = creation(draft, counter, self._catalog.view)
+            table, writes = creation(draft, counter)
         except DynamoDBError as error:
             raise Refused(f"table {planned.name}: {error.message}") from None
         row = RestoreRow(

@@ -17,7 +17,7 @@ from admin.control.encryption.states import disks_of, encryption_row, encryption
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, Waits
 from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, why_no_keys
+from datamodel.catalog.kms.encryption_rows import EncryptionRow
 from datamodel.catalog.rows import JobRow
 from proto import admin_pb2
 from runtime.access.kms_cipher import KmsCipher
@@ -153,8 +153,6 @@ class EncryptionFeature(Feature):
         async def plan() -> WritePlan[None]:
             await self._catalog.fetch(EncryptionRow, CLUSTER)
             row = encryption_row(view)
-            if reason := why_no_keys(disks_of(view)):
-                raise _Refused(reason)
             if request.switches_on:
                 key_id = self._secret_cipher.master_of(
                     await self._secret_cipher.committed_keyring()

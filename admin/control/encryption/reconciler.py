@@ -103,7 +103,6 @@ from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.job_kinds import RECOVER_TABLE
 from datamodel.catalog.kms.encryption_rows import (
     SEVERAL_KEYS,
-    DiskState,
     EncryptionRow,
     TableKey,
     TableKeysRow,
@@ -325,7 +324,7 @@ class EncryptionReconciler(Reconciler):
                     reports[node.node_id] = msgspec.msgpack.decode(answer.report, type=KeyReport)
                     return
 
-        await asyncio.gather(*(send(node) for node in disks_of(self._view) if node.can_encrypt))
+        await asyncio.gather(*map(send, disks_of(self._view)))
         return reports
 
     def _do_all_nodes_comply(self, reports: dict[str, KeyReport]) -> bool:
@@ -484,12 +483,8 @@ class EncryptionReconciler(Reconciler):
     ) -> None:
         """Store the progress of the disks and of the backup store in the `EncryptionRow`, if it has changed."""
         row = encryption_row(self._view)
-        # A silent node keeps its last state, a node that cannot encrypt counts as plain, and one that has left
-        # the cluster is dropped.
+        # A silent node keeps its last state, and one that has left the cluster is dropped.
         known = row.disks | {node_id: report.disk for node_id, report in reports.items()}
-        known |= {
-            node.node_id: DiskState() for node in disks_of(self._view) if not node.can_encrypt
-        }
         disks = {
             node.node_id: known[node.node_id]
             for node in disks_of(self._view)

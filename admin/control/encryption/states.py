@@ -68,9 +68,7 @@ def _work(view: CatalogView, row: EncryptionRow, master_key_id: str) -> Iterator
     rows = view.rows(TableKeysRow)
     for node in disks_of(view) if row.is_on or rows else ():
         disk = row.disks.get(node.node_id)
-        if not node.can_encrypt:
-            yield f"{node.name} needs release 0.8.0, and --data-format-max 5"
-        elif disk is not None and disk.note:
+        if disk is not None and disk.note:
             yield f"{node.name} {disk.note}"
         elif row.is_on and (
             disk is None or disk.generation < row.generation or disk.master_key_id != master_key_id

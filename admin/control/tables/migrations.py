@@ -83,7 +83,7 @@ class MigrationReconciler(Reconciler):
                 await self._catalog.write(writes)
                 return None
             if table is not None and table.replication:
-                changed = m1_members.adopted(table, self._catalog.view.current_nodes())
+                changed = m1_members.adopted(table)
                 await self._store(table, m2_jobs.with_progress_of(changed, job, self._now_ms()))
             return await handler(job)
 
@@ -157,7 +157,7 @@ class MigrationReconciler(Reconciler):
     async def _migrate(self, table: TableRow) -> None:
         """Store one step. The write fails if the row has changed since before the others were read."""
         view, ours = self._catalog.view, replication_of(table)
-        if await self._store(table, m1_members.adopted(table, view.current_nodes())):
+        if await self._store(table, m1_members.adopted(table)):
             return
         if table.status == "CREATING" or not unmigrated_peers(ours):
             return

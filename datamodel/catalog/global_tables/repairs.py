@@ -9,7 +9,6 @@ A request only makes a repair come sooner. Repairs also run on a schedule, so a 
 """
 
 import json
-from collections.abc import Collection
 from dataclasses import replace
 from hashlib import blake2b
 from typing import Final
@@ -17,7 +16,6 @@ from typing import Final
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.shared_settings import merged, with_settings
 from datamodel.catalog.regions import Replication, SharedSetting
-from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 _REQUEST: Final = "repair@"
@@ -28,11 +26,6 @@ _LOSS: Final = "loss@"
 
 WAIVED_FROM: Final = 0.5
 """The share of their bound from which deletions are forgotten as soon as all members have them."""
-
-
-def can_all_repair(nodes: Collection[NodeRow]) -> bool:
-    """Whether all these storage nodes, a region's current ones, take part in repairs. False if none is known."""
-    return bool(nodes) and all(node.can_repair for node in nodes)
 
 
 def epoch_of(replication: Replication) -> bytes:

@@ -7,13 +7,11 @@ key_permissions   cluster     KeyPermissionsRow    routers and admins
 table_keys        TABLE_ID    TableKeysRow         admins
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
 from datamodel.catalog.access_rows import CLUSTER
 from datamodel.catalog.json_rows import json_row_kind
-from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.encryption import KeyName
 
 FIRST_GENERATION: Final = 1
@@ -128,12 +126,6 @@ class KeyPermissionsRow:
     """Exists if readers and writers have needed `kms:Decrypt` ever since the first table with a customer's key."""
 
     version: int = 1
-
-
-def why_no_keys(nodes: Iterable[NodeRow]) -> str:
-    """Return why not all of these storage nodes can be given keys; empty if they can."""
-    name = next((node.name for node in nodes if not node.can_encrypt), "")
-    return name and f"the storage node {name} needs release 0.8.0, and --data-format-max 5"
 
 
 ENCRYPTION_ROWS: Final = (

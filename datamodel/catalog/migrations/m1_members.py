@@ -23,7 +23,6 @@ from datamodel.catalog.migrations.departures import (
     with_departures,
 )
 from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 
@@ -39,8 +38,8 @@ def after_departures(
     return adopted(with_departures(table, regions, now_ms))
 
 
-def adopted(table: TableDescription, nodes: Collection[NodeRow] = ()) -> TableDescription:
-    """Return a table with the members that its row implies. It cannot repair while one of these nodes cannot."""
+def adopted(table: TableDescription) -> TableDescription:
+    """Return a table with the members that its row implies."""
     if (known := table.replication) is None:
         return table
     members = members_of(known)
@@ -51,8 +50,6 @@ def adopted(table: TableDescription, nodes: Collection[NodeRow] = ()) -> TableDe
     if own is not None and own.has_ended and not known.replicas:
         return table
     own = _own_entry(known, own)
-    if own.can_repair and not all(node.can_repair for node in nodes):
-        own = with_ability(own, can_repair=False)
     listed = {e.region: _listed_entry(table, e, members.get(e.region)) for e in known.replicas}
     table = with_members(table, {**members, **listed, known.region: own})
     # An older router opens any replica of which it hears that a copy has ended.

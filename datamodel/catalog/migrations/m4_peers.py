@@ -16,7 +16,6 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
     with_members,
 )
-from datamodel.catalog.global_tables.repairs import can_all_repair
 from datamodel.catalog.global_tables.watching import WATCHED, Settings
 from datamodel.catalog.migrations import m1_members, m3_stale_copies
 from datamodel.catalog.migrations.departures import has_given_up, unmigrated_peers
@@ -26,7 +25,7 @@ from datamodel.catalog.tables.table_descriptions import TableDescription
 
 UPGRADE_ADVICE: Final = (
     "a region of release 0.x cannot share tables with this release: stop all its processes and start the new "
-    "release there, without --no-shared-groups or a --data-format-max below 6"
+    "release there"
 )
 
 
@@ -61,7 +60,8 @@ def following(
         return changed
     # A copy that needs a sweep takes no heartbeat before its replicas are stale.
     has_taken_beat = m3_stale_copies.is_upgraded(settings.get(WATCHED + region))
-    if not own.can_repair and has_taken_beat and can_all_repair(nodes):
+    are_upgraded = bool(nodes) and all(node.can_repair for node in nodes)
+    if not own.can_repair and has_taken_beat and are_upgraded:
         return with_members(table, {ours.region: m1_members.with_ability(own, can_repair=True)})
     return table
 

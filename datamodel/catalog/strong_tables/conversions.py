@@ -5,12 +5,11 @@ partitions are loaded. When a table becomes strong, the source is the home's row
 On the way back it is the other way round. `admin.control.strong_tables.conversion` writes these rows.
 """
 
-from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final
 
 from datamodel.catalog.job_kinds import MAKE_STRONG, JobKind, Step
-from datamodel.catalog.rows import VERSIONS_PER_JOB, JobRow, NodeRow
+from datamodel.catalog.rows import VERSIONS_PER_JOB, JobRow
 from datamodel.catalog.stretch import StrongTable
 from datamodel.catalog.strong_tables.settings import new_stretch_row, with_shared_settings
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -34,12 +33,6 @@ def conversion_job(kind: JobKind, table: TableDescription, now_ms: int) -> JobRo
 def can_be_undone(job: JobRow) -> bool:
     """Return whether a job makes a table strong, and has not decided to commit yet."""
     return MAKE_STRONG.matches(job) and job.step in (Step.BEGIN, Step.COPY, Step.FENCE)
-
-
-def why_nodes_cannot_convert(nodes: Iterable[NodeRow]) -> str:
-    """Return why not all of these storage nodes may be given a fence; empty if they may."""
-    name = next((node.name for node in nodes if not node.can_convert), "")
-    return name and f"the storage node {name} needs release 0.12.0"
 
 
 def why_unsettled(table: TableDescription) -> str:

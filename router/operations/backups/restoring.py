@@ -115,7 +115,7 @@ async def restore(
             draft = await _with_inherited_key(draft, source, call)
         else:
             draft = await with_key(draft, asked.SSESpecification, call)
-        table, writes = creation(replace(draft, is_loading=True), counter, catalog.view)
+        table, writes = creation(replace(draft, is_loading=True), counter)
         source_arn = table_arn(source.region, services.account_id, source.table.name)
         row = RestoreRow(table.table_id, name, source.moment, source_arn, now, source.backup_arn)
         row = replace(row, stretch_moment=source.stretch_moment)

@@ -17,7 +17,6 @@ from datamodel.catalog.rows import JobRow
 from datamodel.catalog.strong_tables.conversions import (
     can_be_undone,
     conversion_job,
-    why_nodes_cannot_convert,
 )
 from datamodel.catalog.strong_tables.descriptions import up_to_date
 from datamodel.catalog.strong_tables.member_updates import (
@@ -44,7 +43,6 @@ from router.tables.management import change_catalog, change_table, hold, left_s,
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
 from router.tables.stretch_rows import fetch_settled_stretch_row, fetch_stretch_row, stretch_cluster
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, unchanged, update
-from runtime.cluster.new_tables import check_nodes_can_hold
 
 
 async def change_members(
@@ -64,12 +62,6 @@ async def change_members(
     return await _make_regional(request, table, call)
 
 
-def _check_nodes_can_convert(call: Call) -> None:
-    """Refuse a conversion while a storage node of this region would not understand a fence."""
-    if reason := why_nodes_cannot_convert(call.services.catalog.view.current_nodes()):
-        raise ValidationError(f"MultiRegionConsistency cannot change yet: {reason}")
-
-
 async def _make_strong(
     request: UpdateTableInput, table: TableDescription, call: Call
 ) -> TableDescription:
@@ -85,8 +77,6 @@ async def _make_strong(
         changed = entering(request, found, services.region, members)
         if services.has_aws_strong_limits:
             check_aws_limits(found)
-        check_nodes_can_hold(found, stretch.catalog.view)
-        _check_nodes_can_convert(call)
         return changed, [insert(conversion_job(MAKE_STRONG, changed, now_ms(call)))]
 
     begin(table)  # its refusals need no other region, so they come first
@@ -173,7 +163,6 @@ async def _make_regional(
     request: UpdateTableInput, replica: TableDescription, call: Call
 ) -> TableDescription:
     leaving(request, replica, await fetch_settled_stretch_row(replica, call))
-    _check_nodes_can_convert(call)
     await check_can_keep_recovery(replica, call.services.regional, call)
     regions = sorted(set(deleted_replicas(request)))
     await asyncio.gather(*(_check_is_unprotected(replica, each, call) for each in regions))

@@ -29,7 +29,6 @@ from router.tables.lookup import fetch_table
 from router.tables.management import left_s, now_ms
 from router.tables.other_regions import (
     RegionUnavailable,
-    check_vectors_elsewhere,
     describe_elsewhere,
     find_key_elsewhere,
     regions,
@@ -80,8 +79,6 @@ async def replica_change(
             raise ServiceUnavailableError from error
         if found is not None:
             raise already_there(name)
-        if table.vector_indexes:
-            await check_vectors_elsewhere(update.Create.RegionName, name, call)
     if update.Delete is not None:
         region = update.Delete.RegionName
         try:

@@ -91,7 +91,7 @@ async def _store(
         check_requested_on_demand(request, region)
         keyed = await with_key(draft, request.SSESpecification, call)
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
-        table, rows = creation(keyed, counter, catalog.view)
+        table, rows = creation(keyed, counter)
         if request.ResourcePolicy is not None:
             bindings = await check_and_bind(request.ResourcePolicy, call, for_stream=False)
             empty = ResourcePolicyRow(table.table_id, table.name)

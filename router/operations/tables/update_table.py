@@ -59,7 +59,6 @@ from router.tables.management import (
     stream_writes,
     with_billing_mode,
 )
-from router.tables.other_regions import check_vectors_elsewhere
 from router.tables.stretch_rows import (
     change_shared_settings,
     fetch_if_strong,
@@ -108,8 +107,6 @@ async def _update_row(
     call: Call,
 ) -> Mapping[str, Any]:
     """Change the table's row in this region's catalog."""
-    if any(each.Create for each in request.VectorIndexUpdates or ()):
-        await _check_replicas_can_hold_vectors(name, call)
     scaling = await new_index_scaling(request, name, call)
     key = await _new_key(request, name, call)
     services = call.services
@@ -191,13 +188,6 @@ def _answer_update(update: TableUpdate, sizes: TableSize, call: Call) -> Mapping
         if index.number in update.warming_indexes:
             shown["WarmThroughput"]["Status"] = "UPDATING"
     return {"TableDescription": answer}
-
-
-async def _check_replicas_can_hold_vectors(name: str, call: Call) -> None:
-    table = await fetch_table(name, call, left_s(call))
-    if table is not None and table.replication is not None:
-        for region in table.replication.peers:
-            await check_vectors_elsewhere(region, name, call)
 
 
 async def _new_key(request: UpdateTableInput, name: str, call: Call) -> KeyName | None:

@@ -1,7 +1,6 @@
 """Operations on a table whose conversion stands still, and on a replica whose stretch row is gone."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
@@ -105,21 +104,18 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
 
 
 @on_loop
-async def test_an_older_storage_node_and_a_bulk_put_keep_a_table_regional():
+async def test_a_bulk_put_keeps_a_table_regional():
     async with three_regions() as db:
         await db.create()
         # Nothing may work on the job that is made up here.
         await db._instance.regions[HERE].admin._runner.stop()
         catalog = db.router(HERE).catalog
-        (node,) = catalog.view.current_nodes()
-        older = replace(node, name="older", node_id="older", can_convert=False)
         table = catalog.view.tables["items"]
         job = BULK_PUT.new((table.table_id,), table.name, table.table_id, 1)
-        for row, refusal in ((older, "older needs release 0.12.0"), (job, "ResourceInUse")):
-            await catalog.write([insert(row)])
-            with pytest.raises(Refused, match=refusal):
-                await db.call("UpdateTable", **strong_request("items"))
-            await catalog.write([remove(row)])
+        await catalog.write([insert(job)])
+        with pytest.raises(Refused, match="ResourceInUse"):
+            await db.call("UpdateTable", **strong_request("items"))
+        await catalog.write([remove(job)])
         await db.call("UpdateTable", **strong_request("items"))
 
 

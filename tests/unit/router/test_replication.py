@@ -14,7 +14,7 @@ from datamodel.catalog.global_tables.replica_updates import IN_USE
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.migrations.m1_members import adopted
 from datamodel.catalog.regions import TableReplica
-from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
+from datamodel.catalog.rows import REGIONS, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import TimeToLive
 from datamodel.items.items import encode_item
@@ -363,17 +363,5 @@ def test_a_table_joins_others_of_the_older_version_once_and_stays_when_it_leaves
         assert "Replicas" not in (await router.ok("DescribeTable", TableName="orders"))["Table"]
         await exchange(router, with_event(theirs, HERE, Event.DETACHED))
         assert (await router.catalog.fetch_table("orders")).replication is None
-
-    run(scenario)
-
-
-@pytest.mark.parametrize("can_repair", [True, False])
-def test_a_node_that_is_held_at_an_old_format_refuses_a_new_replica(monkeypatch, can_repair):
-    async def scenario(router):
-        node = NodeRow("id", "name", "az", "", can_repair=can_repair)
-        monkeypatch.setattr(type(router.catalog.view), "current_nodes", lambda _: [node])
-        with nullcontext() if can_repair else pytest.raises(Aborted, match="--data-format-max"):
-            await exchange(router, saying(Member(1, State.FILLING)))
-        assert ("orders" in router.catalog.view.tables) == can_repair
 
     run(scenario)

@@ -143,8 +143,8 @@ class Accountant:
 
     async def _ask_disk(self, node: NodeRow, committed: int, *, is_silent: bool) -> list[_Finding]:
         """Return one disk's needs and the doubts about it. `committed` is the catalog's commit index."""
-        report = None if is_silent or not node.can_encrypt else await self._report(node)
-        if is_silent or (node.can_encrypt and report is None):
+        report = None if is_silent else await self._report(node)
+        if report is None:
             last = encryption_row(self._view).disks.get(node.node_id)
             known = (
                 [Need(last.master_key_id, Kind.DISK, node.name)]
@@ -152,14 +152,12 @@ class Accountant:
                 else []
             )
             return [*known, f"the storage node {node.name} does not answer"]
-        findings: list[_Finding] = []
-        if report is not None:
-            # A disk has keys of tables that the catalog lacks after `quorate recover` has set that back.
-            keys = [key.kms_key.arn for keys in report.unknown_keys.values() for key in keys]
-            keys.append(report.disk.master_key_id)
-            findings += [Need(key, Kind.DISK, node.name) for key in keys if key]
-            if report.has_old_uploads:
-                findings.append(f"the storage node {node.name} still archives under an older key")
+        # A disk has keys of tables that the catalog lacks after `quorate recover` has set that back.
+        keys = [key.kms_key.arn for keys in report.unknown_keys.values() for key in keys]
+        keys.append(report.disk.master_key_id)
+        findings: list[_Finding] = [Need(key, Kind.DISK, node.name) for key in keys if key]
+        if report.has_old_uploads:
+            findings.append(f"the storage node {node.name} still archives under an older key")
         if not await self._has_applied(node, committed):
             # `quorate recover` could go on from that copy, with the keyring and the keys of tables of its time.
             findings.append(f"the storage node {node.name} has an older state of the catalog")

@@ -32,7 +32,6 @@ from datamodel.catalog.strong_tables.conversions import (
     has_ended,
     undone_home_row,
     why_given_up,
-    why_nodes_cannot_convert,
     why_unsettled,
     with_fence,
 )
@@ -123,8 +122,7 @@ class EnteringJobs:
             if has_ended(namesake):
                 raise Waits("the stretch cluster is deleting an earlier table of that name")
             return await self._undo(job, home, "the stretch cluster has another table of that name")
-        nodes = self._stretch.view.current_nodes()
-        if reason := why_unsettled(home) or why_nodes_cannot_convert(nodes):
+        if reason := why_unsettled(home):
             raise Waits(reason)
         setting = await self._stretch.fetch(SettingRow, STRETCH)
         if setting is None:

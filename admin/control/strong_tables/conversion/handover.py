@@ -24,7 +24,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from admin.control.jobs import Handler, NotYet, Waits
+from admin.control.jobs import Handler, NotYet
 from admin.control.placing.votes import why_not_spread
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.progress import FROM_THE_START, begun, stored_progress
@@ -35,7 +35,7 @@ from datamodel.catalog.job_kinds import SPLIT, Step
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.rows import CATALOG_GROUP, JobRow
 from datamodel.catalog.strong_tables.archives import why_fence_must_wait
-from datamodel.catalog.strong_tables.conversions import why_nodes_cannot_convert, with_fence
+from datamodel.catalog.strong_tables.conversions import with_fence
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share
 from proto.wire.copy_messages import CopyReport
@@ -256,8 +256,6 @@ class Handover:
 
     async def _take_over(self) -> Copier:
         """Become the only writer of the job and of the target."""
-        if reason := self._why_nodes_are_old():
-            raise Waits(reason)
         await self._target.refresh()
         await self._target.survey()  # a job that cannot go on is not written again and again
         reports = await self._await_rules(self._from, self._source_row)
@@ -311,7 +309,6 @@ class Handover:
         partitions = view.table_groups(self._stretch_row.table_id)
         reason = (
             other
-            or self._why_nodes_are_old()
             or why_fence_must_wait(self._from.catalog.view, source, self.job.created_ms)
             or self._why_splitting()
         )
@@ -323,17 +320,6 @@ class Handover:
         if not reason and not await self._are_indexes_within(INDEX_BACKLOG_MAX):
             reason = "its indexes are being filled"
         return reason
-
-    def _why_nodes_are_old(self) -> str:
-        """Return why a node that holds the table, in either cluster, would not keep the rules of a conversion."""
-        for cluster, table in ((self._from, self._source_row), (self._to, self._target_row)):
-            view = cluster.catalog.view
-            rows = view.table_groups(table.table_id)
-            holders = sorted({replica.node_id for row in rows for replica in row.replicas})
-            nodes = (view.nodes[each] for each in holders if each in view.nodes)
-            if reason := why_nodes_cannot_convert(nodes):
-                return reason
-        return ""
 
     def _why_splitting(self) -> str:
         """Return which split the new rules would have to wait for; empty if there is none."""

@@ -32,7 +32,6 @@ from datamodel.catalog.strong_tables.conversions import (
     leaving_target,
     left_home_row,
     opened_row,
-    why_nodes_cannot_convert,
     why_unsettled,
 )
 from datamodel.catalog.strong_tables.settings import belong_together
@@ -105,7 +104,7 @@ class LeavingJobs:
         earlier = [kind.job_id(home.table_id) for kind in (MAKE_STRONG, RETIRE_PARTITIONS)]
         if any(job_id in view.jobs for job_id in earlier) or home.archive:
             raise Waits("the partitions that it left when it became strong are being closed")
-        if reason := why_unsettled(stretch) or why_nodes_cannot_convert(view.current_nodes()):
+        if reason := why_unsettled(stretch):
             raise Waits(reason)
         old_rows = await self._catalog.fetch_partitions(home.table_id)
         if any(row.index for row in old_rows):

@@ -57,7 +57,7 @@ async def handle(request: ImportTableInput, call: Call) -> Mapping[str, Any]:
         check_requested_on_demand(asked, services.region)
         keyed = await with_key(draft, asked.SSESpecification, call)
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
-        table, writes = creation(replace(keyed, is_loading=True), counter, catalog.view)
+        table, writes = creation(replace(keyed, is_loading=True), counter)
         row, job = new_import(request, import_id, table)
         return [*writes, insert(row), insert(job), *claim.writes], row
 

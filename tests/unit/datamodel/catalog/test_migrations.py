@@ -14,7 +14,7 @@ from datamodel.catalog.migrations.m1_members import adopted
 from datamodel.catalog.migrations.m2_jobs import with_progress_of
 from datamodel.catalog.migrations.m4_peers import is_shut_out
 from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
-from datamodel.catalog.rows import NodeRow, SettingRow
+from datamodel.catalog.rows import SettingRow
 from tests.unit.admin.harness import TABLE, global_table
 
 HERE, THERE = "us-east-1", "eu-west-1"
@@ -89,12 +89,6 @@ def test_rows_of_this_release_stay_as_they_are():
 
 def test_an_older_router_cannot_open_a_stale_replica():
     assert adopted(row(entries={HERE: older(State.STALE)})).awaits_copy
-
-
-@pytest.mark.parametrize("can_repair", [True, False])
-def test_one_older_node_keeps_a_replica_from_repairs(can_repair):
-    nodes = [NodeRow("id", "name", "az", "", can_repair=each) for each in (True, can_repair)]
-    assert entry(adopted(global_table({THERE: State.ACTIVE}), nodes), HERE).can_repair == can_repair
 
 
 def test_the_merge_of_older_releases_never_sets_a_member_back():
