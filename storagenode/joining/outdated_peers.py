@@ -20,6 +20,8 @@ from storagenode.network.peers import Peers
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 2.0
+POLL_S_MAX: Final = 30.0
+"""Shortest and longest interval between looks. One is not enough: a row may be that of an earlier process."""
 TIMEOUT_S: Final = 5.0
 
 
@@ -33,7 +35,7 @@ class OutdatedPeers:
         spawn: Callable[[Awaitable[None]], object],
     ) -> None:
         self._peers, self._connect, self._spawn = peers, connect, spawn
-        self._accepted: set[tuple[str, int]] = set()  # node ids, each with the number of a start
+        self._delay_s = POLL_S
         self._is_running = False
 
     def start(self) -> None:
@@ -49,12 +51,12 @@ class OutdatedPeers:
     def peer_down(self, node: NodeId) -> None:
         """See `PeerListener`."""
 
-    def _in_doubt(self) -> set[tuple[str, int]]:
-        unnamed = {(hello.node_id, hello.starts) for hello in self._peers.up() if not hello.release}
-        return unnamed - self._accepted
+    def _in_doubt(self) -> set[str]:
+        return {hello.node_id for hello in self._peers.up() if not hello.release}
 
     def _look(self) -> None:
-        self._peers.outdated &= {node_id for node_id, _ in self._in_doubt()}
+        self._peers.outdated &= self._in_doubt()
+        self._delay_s = POLL_S
         if self._in_doubt() and not self._is_running:
             self._is_running = True
             self._spawn(self._run())
@@ -66,17 +68,17 @@ class OutdatedPeers:
             while self._in_doubt():
                 with suppress(CatalogUnavailable):
                     self._judge(await CatalogClient(client).fetch_nodes(TIMEOUT_S))
-                await asyncio.sleep(POLL_S)
+                await asyncio.sleep(self._delay_s)
+                self._delay_s = min(2 * self._delay_s, POLL_S_MAX)
         finally:
             self._is_running = False
             client.stop()
 
     def _judge(self, rows: Iterable[NodeRow]) -> None:
-        doubted = dict(self._in_doubt())
-        for row in (each for each in rows if each.node_id in doubted):
-            if row.can_repair:
-                self._accepted.add((row.node_id, doubted[row.node_id]))
-                self._peers.outdated.discard(row.node_id)
-            elif row.node_id not in self._peers.outdated:
-                self._peers.outdated.add(row.node_id)
-                log.error("refused the storage node %s: %s", row.name, TOO_OLD)
+        doubted = self._in_doubt()
+        found = {
+            row.node_id: row.name for row in rows if row.node_id in doubted and not row.can_repair
+        }
+        for node_id in sorted(found.keys() - self._peers.outdated):
+            log.error("refused the storage node %s: %s", found[node_id], TOO_OLD)
+        self._peers.outdated = set(found)

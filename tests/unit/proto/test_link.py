@@ -17,7 +17,7 @@ from proto.wire.messages import PUT, Action, Discover, Get, Hello, Refused, Valu
 
 
 def hello(name: str, cluster: str = "c") -> Hello:
-    return Hello(1, cluster, "test", f"{name}.1", name, "az1")
+    return Hello(1, cluster, "test", f"{name}.1", name, "az1", release=quorate.__version__)
 
 
 class Recorder:

@@ -146,7 +146,7 @@ def test_new_folders_outlast_a_cut(root):
         append_master_key(root / "keys/here/master.key", NEW_KEY)
         Starts({"XDG_STATE_HOME": str(root / "home/state")}, "uuid", []).write(start)
     kept = disk.cut()
-    assert {"new/up", "other/node/snapshots", "keys/here/master.key"} <= kept.keys()
+    assert {"new/up", "other/node", "keys/here/master.key"} <= kept.keys()
     (note,) = root.glob("home/**/*.json")
     assert kept[note.relative_to(root).as_posix()] == note.read_bytes()
 

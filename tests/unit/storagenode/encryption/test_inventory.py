@@ -15,6 +15,7 @@ from storagenode.encryption.engine import EncryptingEngine
 from storagenode.encryption.inventory import FILES, KEY_KINDS, Protection
 from storagenode.engines import engine
 from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.engines.opening import BLOBS
 
 VALUE = b"MARKED-VALUE"
 
@@ -41,7 +42,8 @@ def names_in(module):
 
 
 def test_every_entry_of_a_data_directory_is_declared():
-    assert {*names_in(data_directory), *names_in(crashes), IGNORE_FILE} == FILES.keys()
+    names = {*names_in(data_directory), *names_in(crashes), IGNORE_FILE}
+    assert names - {BLOBS} == FILES.keys()  # that one lies in the engine's folder
 
 
 @pytest.mark.parametrize("kind", KEY_KINDS)
