@@ -6,7 +6,6 @@ import msgspec
 
 from proto.wire import features
 from proto.wire.messages import PROTOCOL_VERSION, Hello
-from proto.wire.releases import RELEASE
 from storagenode.data_directory import ENCRYPTED_VERSION, Identity
 from storagenode.network.peers import STORAGE_ROLE
 
@@ -82,7 +81,6 @@ class Presence:
             self.starts,
             self._features,
             host=self.host or identity.name,
-            release=RELEASE,
         )
 
     def client_hello(self) -> Hello:

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from datamodel.catalog.rows import NodeRow
+from proto.wire import link
 from storagenode.joining import joining
-from storagenode.joining.presence import Presence
 from tests.simulation.clusters.copies import create, put
 from tests.simulation.scenes.calm import calm_cluster
 
@@ -17,7 +17,6 @@ def test_a_node_from_before_the_previous_release_gets_no_entries(
     with calm_cluster(tmp_path, 0.0) as (world, cluster):
         create(cluster, "songs")
         old, other, _ = cluster.nodes
-        hello = Presence.hello
 
         def has_all_after(**items):
             old.end(machine=False)
@@ -31,12 +30,12 @@ def test_a_node_from_before_the_previous_release_gets_no_entries(
             )
             return all(ours[group] >= index for group, index in theirs.items() if group)
 
-        def unnamed(presence):
-            said = hello(presence)
-            return replace(said, release="") if said.name == old.name else said
+        def unnamed(hello, release):
+            is_old = hello.name == old.name
+            return replace(hello, batch=max(hello.batch, 0), release="" if is_old else release)
 
         with monkeypatch.context() as patch:
-            patch.setattr(Presence, "hello", unnamed)
+            patch.setattr(link, "replace", unnamed)
             patch.setattr(
                 joining, "NodeRow", lambda *a, **kw: NodeRow(*a, **kw | {"can_repair": is_previous})
             )
