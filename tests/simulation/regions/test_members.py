@@ -239,8 +239,13 @@ def test_a_dropped_replica_that_is_the_last_one_fills_a_new_replica(heir):
             call(scene.b, "DeleteTable", TableName=TABLE)
             scene.until(lambda: not scene.has_table(scene.b), "not-deleted")
         scene.order(scene.a, "Create", heir)
-        assert scene.is_closed(scene.a)
-        scene.until(lambda: not scene.has_table(scene.a), "not-deleted")
+
+        def is_gone() -> bool:
+            # UpdateTable waits for the job for a while, so the table may be gone at the first look.
+            assert scene.error_of(scene.a, "Scan", TableName=TABLE) == "ResourceNotFoundException"
+            return not scene.has_table(scene.a)
+
+        scene.until(is_gone, "not-deleted")
         scene.agree(among=heir)
 
     play(script, 0, members="ab")
