@@ -138,7 +138,7 @@ kubernetes: $(GENERATED)
 damage: $(GENERATED)
 	@$(BIN)/python -m tests.damage $(DAMAGE_ARGS)
 
-upgrade: $(GENERATED) ## upgrade an older release's cluster under load; UPGRADE_ARGS=--help
+upgrade: $(GENERATED) ## upgrade the previous release's cluster under load; UPGRADE_ARGS=--help
 	@$(BIN)/python -m tests.upgrade $(UPGRADE_ARGS)
 
 # Sessions for the AWS CLI, and an audit trail in a table, on a cluster with two routers
@@ -159,12 +159,12 @@ watching: $(GENERATED)
 backups: $(GENERATED)
 	@$(BIN)/pytest -qs --long tests/*/backups tests/contracts/test_s3_stores.py $(PYTEST_ARGS)
 
-# Close an older commit's cluster and rotate its keys under load; regions that enforce; keys under faults
+# Close a cluster with old data and rotate its keys under load; regions that enforce; keys under faults
 switch-on: $(GENERATED)
 	@$(BIN)/pytest -qs tests/upgrade/test_switching_on.py
 	@$(BIN)/python -m tests.unit.admin.access.world 0:500
 
-# Bring an older commit's plain cluster to TLS under load, then rotate certificates and CA
+# Bring the previous release's plain cluster to TLS under load, then rotate certificates and CA
 tls: $(GENERATED)
 	@$(BIN)/python -m tests.upgrade.tls
 

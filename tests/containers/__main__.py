@@ -47,6 +47,7 @@ from tests.containers.reinstall import Reinstallation
 from tests.containers.stretch import StretchTrial
 from tests.containers.switching import check_out, renew_certificates, switch_over
 from tests.containers.upgrading import Earlier
+from tests.upgrade.releases import PREVIOUS
 
 UP_S = 180.0
 BACK_S = 60.0
@@ -276,6 +277,9 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
         if options.only in (None, "functions"):
             with Project(engine, COMPOSE_FILE, image, directory) as project:
                 try_functions(project)
+        if options.only == "stages":
+            with Project(engine, COMPOSE_FILE, image, directory) as project:
+                try_stages(project)
         if options.only in (None, "cluster"):
             with Project(engine, COMPOSE_FILE, image, directory) as project:
                 next_image = f"{image.partition(':')[0]}:next"
@@ -299,21 +303,20 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
 
 
 def try_earlier(project: Project, image: str) -> None:
-    """A cluster of an earlier commit gets today's compose file and `image`. An open one is then secured."""
-    for name in ("router-0", "router-1"):  # the file of 0.1 had no name for both routers
-        project.content["services"][name]["networks"] = {"cluster": {"aliases": ["router"]}}
-    project.use(project.image)
+    """A cluster of an earlier commit gets today's compose file and `image`."""
     step("the earlier cluster is up", project.up)
     project.content = load(COMPOSE_FILE)
-    if project.cluster.access is not None:
-        project.secrets("save")
-        try_beside(project, image)
-        print("verdict: the cluster was upgraded under load, and has all its data")
-        return
-    project.use(image)
+    project.secrets("save")
+    try_beside(project, image)
+    print("verdict: the cluster was upgraded under load, and has all its data")
+
+
+def try_stages(project: Project) -> None:
+    """A cluster whose stored stage is `plain` gets TLS and signatures under load."""
     project.compose("run", "--rm", "--entrypoint", "quorate-secrets", "secrets", "create", "plain")
-    with beside(project.cluster, image) as inside:
-        switch_over(project, inside, ENDPOINT, lambda: upgrade(project, image))
+    step("the open cluster is up", project.up)
+    with beside(project.cluster, project.image) as inside:
+        switch_over(project, inside, ENDPOINT)
 
 
 def try_functions(project: Project) -> None:
@@ -389,15 +392,17 @@ def main(argv: list[str]) -> int:
     )
     parser.add_argument(
         "--only",
-        choices=("cluster", "regions", "stretch", "manual", "functions"),
-        help="one of the three deployments under faults, the manual's way back from deleted volumes, or a function"
-        " that tries to read the master key",
+        choices=("cluster", "regions", "stretch", "manual", "functions", "stages"),
+        help="one of the three deployments under faults, the manual's way back from deleted volumes, a function"
+        " that tries to read the master key, or an open cluster that gets TLS and signatures",
     )
     parser.add_argument(
         "--from",
         dest="earlier",
+        nargs="?",
+        const=PREVIOUS,
         metavar="COMMIT",
-        help="instead: found a cluster with that commit and upgrade it; an open one gets TLS and signatures."
+        help="instead: found a cluster with that commit, by default the previous release, and upgrade it."
         " With --only manual, it is upgraded under writes and a watch, then restored from a scheduled backup",
     )
     options = parser.parse_args(argv)

@@ -1,4 +1,4 @@
-"""The steps of docs/run/migrations.md that switch security on, which are the same for compose and Kubernetes."""
+"""The manual's steps that switch security on and renew certificates, and the files of an earlier commit."""
 
 import subprocess
 import time
@@ -45,10 +45,8 @@ def renew_certificates(deployment: Operated, inside: Inside, endpoint: str) -> N
     wait_until(lambda: serial() != before, RENEWED_S, "the new certificate is in use", 5.0)
 
 
-def switch_over(
-    deployment: Operated, inside: Inside, endpoint: str, upgrade: Callable[[], object]
-) -> None:
-    """Give an open cluster today's files with `upgrade`, then secure it. No request may fail meanwhile."""
+def switch_over(deployment: Operated, inside: Inside, endpoint: str) -> None:
+    """Secure an open cluster. No request may fail meanwhile."""
     plain = endpoint.replace("https:", "http:")
     report = Report()
 
@@ -67,7 +65,6 @@ def switch_over(
     inside.run("smoke.py", plain, "table", "load")
     before = inside.run("smoke.py", plain, "digest", "kept")
     with inside.load(plain, "load", CLIENTS) as take:
-        measure("today's files; clients as they were", upgrade, take)
         assert deployment.secrets("stage").strip() == "plain"
         measure("stage allow; clients as they were", partial(enter, "allow"), take)
     inside.sign_in(deployment.secrets("env"))

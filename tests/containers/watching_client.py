@@ -89,5 +89,3 @@ def main(endpoint: str, table: str) -> str:
 
 if __name__ == "__main__":
     print(main(*sys.argv[1:]), flush=True)
-    # The client of release 0.17.5 closes a watch's channel while the interpreter ends, and can hang there.
-    os._exit(0)

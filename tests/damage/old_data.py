@@ -1,7 +1,7 @@
 """What a cluster of an earlier commit has stored, and that today's serves all of it.
 
 `python -m tests.damage.old_data COMMIT` makes `stored/COMMIT.tar.xz`: it takes the commit's code, fills a small
-cluster with it, kills it and keeps the storage nodes' directories. Formats stay readable from commit b06e3d6 on.
+cluster with it, kills it and keeps the storage nodes' directories.
 """
 
 import argparse
@@ -61,20 +61,29 @@ LARGE = [{"id": {"B": b"t%d" % n}, "text": {"S": f"{n} " * 400 * n}} for n in ra
 """Sessions that only the data of format 4 and later has."""
 
 
-def fill(client: Any) -> None:
-    """Make the tables and write most of the items."""
+def create_orders(client: Any, *index_keys: str, **members: Any) -> None:
+    """Make the table `orders`, with its local index and its tag."""
+    kinds = {"customer": "S", "number": "N"} | dict.fromkeys(("day", *index_keys), "S")
     client.create_table(
         TableName="orders",
         KeySchema=[_key("customer", "HASH"), _key("number", "RANGE")],
         AttributeDefinitions=[
-            {"AttributeName": name, "AttributeType": kind}
-            for name, kind in (("customer", "S"), ("number", "N"), ("day", "S"), ("city", "S"))
+            {"AttributeName": name, "AttributeType": kind} for name, kind in kinds.items()
         ],
         LocalSecondaryIndexes=[_index("by_day", "customer", "day")],
-        GlobalSecondaryIndexes=[_index("by_city", "city", "day")],
         BillingMode="PAY_PER_REQUEST",
-        StreamSpecification={"StreamEnabled": True, "StreamViewType": NEW},
         Tags=[{"Key": "team", "Value": "shop"}],
+        **members,
+    )
+
+
+def fill(client: Any) -> None:
+    """Make the tables and write most of the items."""
+    create_orders(
+        client,
+        "city",
+        GlobalSecondaryIndexes=[_index("by_city", "city", "day")],
+        StreamSpecification={"StreamEnabled": True, "StreamViewType": NEW},
     )
     client.create_table(
         TableName="sessions",
@@ -130,7 +139,7 @@ def check(cluster: LocalCluster, *, has_large: bool = False) -> None:
     assert client.list_tags_of_resource(ResourceArn=table["TableArn"])["Tags"] == [
         {"Key": "team", "Value": "shop"}
     ]
-    assert _sorted(client.scan(TableName="orders", ConsistentRead=True)["Items"]) == _sorted(KEPT)
+    assert in_order(client.scan(TableName="orders", ConsistentRead=True)["Items"]) == in_order(KEPT)
     for order in KEPT:
         key = {name: order[name] for name in ("customer", "number")}
         assert client.get_item(TableName="orders", Key=key, ConsistentRead=True)["Item"] == order
@@ -141,7 +150,7 @@ def check(cluster: LocalCluster, *, has_large: bool = False) -> None:
             KeyConditionExpression=f"{name} = :value",
             ExpressionAttributeValues={":value": {"S": value}},
         )["Items"]
-        assert _sorted(found) == _sorted(o for o in KEPT if o[name] == {"S": value}), index
+        assert in_order(found) == in_order(o for o in KEPT if o[name] == {"S": value}), index
 
     sessions = client.describe_table(TableName="sessions")["Table"]
     assert sessions["ProvisionedThroughput"]["ReadCapacityUnits"] == 7
@@ -178,7 +187,7 @@ def _stream(cluster: LocalCluster, arn: str) -> list[dict[str, Any]]:
     return events
 
 
-def _sorted(items: Any) -> list[dict[str, Any]]:
+def in_order(items: Any) -> list[dict[str, Any]]:
     return sorted(items, key=lambda item: (item["customer"]["S"], float(item["number"]["N"])))
 
 
@@ -187,10 +196,15 @@ def _sorted(items: Any) -> list[dict[str, Any]]:
 
 def unpack(commit: str, directory: Path, node: str = "storage-") -> None:
     """Storage nodes' directories as that commit left them: of all, or of one."""
-    with tarfile.open(STORED / f"{commit}.tar.xz") as archive:
+    extract(STORED / f"{commit}.tar.xz", directory, node)
+
+
+def extract(file: Path, directory: Path, prefix: str = "") -> None:
+    """Undo `pack`, for the names that begin with `prefix`."""
+    with tarfile.open(file) as archive:
         # (Without it, newer Pythons warn. The first ones of 3.11 do not know it.)
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        members = [member for member in archive if member.name.startswith(node)]
+        members = [member for member in archive if member.name.startswith(prefix)]
         archive.extractall(directory, members)
 
 
@@ -214,16 +228,16 @@ def make(commit: str) -> Path:
             cluster.up_process.send_signal(signal.SIGSTOP)  # it would start again what dies
             for node in cluster.processes("storagenode"):
                 cluster.kill(node["name"])
-            pack(data, target)
+            pack(data, target, "storage-*")
         finally:
             cluster.up_process.send_signal(signal.SIGCONT)
             cluster.stop()
     return target
 
 
-def pack(data: Path, target: Path, folders: str = "storage-*") -> None:
-    """The nodes' directories, without locks and LevelDB's messages; preallocated zeros as holes."""
-    nodes = sorted(path.name for path in data.glob(folders))
+def pack(data: Path, target: Path, *patterns: str) -> None:
+    """What matches in `data`, without locks and LevelDB's messages; preallocated zeros as holes."""
+    nodes = sorted(path.name for pattern in patterns for path in data.glob(pattern))
     subprocess.run(
         ["tar", "--create", "--xz", "--sparse", "--hole-detection=raw", "--format=gnu"]
         + ["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=2026-12-23"]

@@ -108,7 +108,7 @@ def main() -> None:
             fill(Server(cluster.http, cluster.grpc))
         finally:
             cluster.stop()
-        pack(data, STORED / "identities" / f"{commit}.tar.xz")
+        pack(data, STORED / "identities" / f"{commit}.tar.xz", "storage-*")
 
 
 if __name__ == "__main__":

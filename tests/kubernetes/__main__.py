@@ -31,7 +31,7 @@ from tests.chaos.containers import find_engine
 from tests.cluster.harness import ROOT, wait_until
 from tests.containers.compose import build_image
 from tests.containers.inside import Inside, Report, say, step
-from tests.containers.switching import check_out, renew_certificates, switch_over
+from tests.containers.switching import check_out, renew_certificates
 from tests.containers.upgrading import Earlier
 from tests.kubernetes.chart import ChartTrial
 from tests.kubernetes.features import OTHER_REGION_NAMESPACE, SHOP_NAMESPACE, FeatureTrial
@@ -58,6 +58,7 @@ from tests.kubernetes.steps import (
 from tests.kubernetes.store import STORE_NAMESPACE
 from tests.kubernetes.stretch import STRETCH_NAMESPACES, StretchTrial
 from tests.support.tools import INSTALLED
+from tests.upgrade.releases import PREVIOUS
 
 PARTS = ("manual", "features", "regions", "stretch", "rebuild", "faults")
 NAMESPACES = (
@@ -133,11 +134,6 @@ class Deployment:
         """Run `quorate` in an admin's pod."""
         return self.kubectl.quorate(*arguments)
 
-    def restart(self) -> str:
-        """Restart every process, as a new stage needs."""
-        self.kubectl.here("rollout", "restart", "statefulset,deployment")
-        return self.roll()
-
     def roll(self, *folder: str) -> str:
         """Run `deploy/kubernetes/upgrade`."""
         done = subprocess.run(
@@ -177,26 +173,6 @@ class Trial:
         for words in ASKED:
             self.kubectl.quorate(*words, pod=next(pods))
         return ", ".join(words[0] for words in ASKED)
-
-    def run_from(self, earlier: Path, earlier_image: str) -> int:
-        """Found the cluster with an earlier checkout, give it today's manifests, and switch it over."""
-        deployment, kubectl = self.deployment, self.kubectl
-        deployment.manifests = earlier / MANIFESTS.relative_to(ROOT)
-        deployment.image = earlier_image
-        kubectl.run("create", "namespace", NAMESPACE)
-        do_without_backups(kubectl)
-        deployment.apply()
-        for kind in ("admin", "router"):
-            kubectl.here("rollout", "status", f"deployment/{kind}")
-        self.wait_storage()
-        deployment.manifests, deployment.image = MANIFESTS, self.options.image
-
-        def upgrade() -> None:
-            deployment.apply()
-            deployment.roll()
-
-        switch_over(deployment, self.make_clients(), ENDPOINT, upgrade)
-        return 0
 
     def run(self) -> int:
         """Returns the exit status."""
@@ -238,7 +214,7 @@ class Trial:
     def harm(self, under_load: Callable[[str, Callable[[], object]], None]) -> None:
         """What happens to clusters in their lives."""
         options, kubectl = self.options, self.kubectl
-        image = options.next_image or self.deployment.image
+        image, self.deployment.manifests = options.next_image or options.image, MANIFESTS
         under_load("upgrade of all processes", lambda: self.deployment.upgrade(image))
         if options.stop_node and options.start_node:
             lost = kubectl.node_of("storage-az1-0")
@@ -387,8 +363,10 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--from",
         dest="earlier",
+        nargs="?",
+        const=PREVIOUS,
         metavar="COMMIT",
-        help="instead: found an open cluster with that commit, upgrade it, and switch TLS and signatures on; "
+        help="found the cluster that is upgraded and broken with that commit, by default the previous release; "
         "with --helm, begin with that commit's chart. With --helm --only manual, that is upgraded under writes "
         "and a watch, deleted, and restored from a scheduled backup. Its image is IMAGE-earlier",
     )
@@ -416,8 +394,9 @@ def under_faults(options: argparse.Namespace, kubectl: Kubectl, directory: Path)
             next_image += "-next"
             prepare_image(options, ROOT, next_image)
         return ChartTrial(kubectl, first_image, next_image, options.clients).run(first_source)
-    trial = Trial(options, Deployment(kubectl, directory, options.image, options.copy_issuer_keys))
-    return trial.run_from(first_source, first_image) if options.earlier else trial.run()
+    deployment = Deployment(kubectl, directory, first_image, options.copy_issuer_keys)
+    deployment.manifests = first_source / MANIFESTS.relative_to(ROOT)
+    return Trial(options, deployment).run()
 
 
 def run_part(part: str, options: argparse.Namespace, kubectl: Kubectl, directory: Path) -> int:

@@ -1,7 +1,8 @@
-"""Compatibility with an earlier commit: all that it offered is still there, and its clusters upgrade under load.
+"""Stored data of every release opens. All that the previous one offered is there, and it upgrades under load.
 
-`__main__.py` is `make upgrade`; it takes the old code from `releases.py` and its clients from `load.py`.
-`rows/` has catalog rows as earlier releases stored them.
-`regions.py` runs regions of two releases, and `stored_regions.py` keeps what two regions have stored in `stored/`.
+`__main__.py` is `make upgrade`, and `tls.py` is `make tls`. They take the old code from `releases.py`, their
+clients from `load.py`, and replace processes by `rolling.py`. `regions.py` runs regions of two releases.
+`samples.py` keeps in `stored/` what old code has stored, and opens it at its time (`hook/`).
+`stored_regions.py` makes the samples of two regions. `rows/` has catalog rows as earlier releases stored them.
 `offers.py` records what a commit offers in `offered/`, and `test_offers.py` compares today's code with that.
 """

@@ -1,8 +1,8 @@
 """Two regions of an earlier commit, killed with their work half done.
 
-`python -m tests.upgrade.stored_regions COMMIT` makes `stored/COMMIT.tar.xz`. It has the storage nodes' directories,
-an earlier copy of the second region, and `expected.json`: by table and region, the items that the clients' writes
-and requests must leave in the end. The tables are:
+`python -m tests.upgrade.stored_regions COMMIT` makes `stored/regions-COMMIT.tar.xz`. It has the storage nodes'
+directories, an earlier copy of the second region, and `expected.json`: by table and region, the items that the
+clients' writes and requests must leave in the end. The tables are:
 
     backlog      each region has puts and deletes that the other lacks
     filling      the second replica has only some items, of which some are deleted since
@@ -19,7 +19,6 @@ import json
 import os
 import re
 import shutil
-import tarfile
 import tempfile
 from pathlib import Path
 
@@ -38,8 +37,8 @@ from tests.upgrade.regions import (
     until,
 )
 from tests.upgrade.releases import check_out
+from tests.upgrade.samples import STORED
 
-STORED = Path(__file__).parent / "stored"
 EARLIER = "earlier"
 """The folder of the second region's copy from before the first deletions."""
 THREE_NODES = ("--storage-nodes", "3")
@@ -60,14 +59,6 @@ class OldRegion(Region):
     """A region whose processes come back with the code that they had."""
 
     process = LocalCluster.process
-
-
-def unpack(commit, directory):
-    """Put a sample's regions into a directory, and return what is expected of them."""
-    with tarfile.open(STORED / f"{commit}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(directory)
-    return json.loads((directory / "expected.json").read_text())
 
 
 def _cut(one, other):
@@ -159,8 +150,7 @@ def _begin_a_copy(region):
 
 def make(commit):
     """Run that commit's code, and keep what it stores."""
-    STORED.mkdir(exist_ok=True)
-    target = STORED / f"{commit}.tar.xz"
+    target = STORED / f"regions-{commit}.tar.xz"
     os.environ.update(QUORATE_MASTER_KEY=MASTER_KEY, QUORATE_SNAPSHOT_RATE="400000")
     with tempfile.TemporaryDirectory(prefix="quorate-old-") as name:
         source, data, kept = (Path(name) / each for each in ("source", "data", "kept"))

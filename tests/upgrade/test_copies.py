@@ -158,10 +158,10 @@ def upgrade_with_copies(cluster, writer):
 
 
 @pytest.mark.timeout(1200)
-def test_copies_between_releases_end_with_equal_replicas(tmp_path):
+def test_copies_between_releases_end_with_equal_replicas(tmp_path, monkeypatch):
     check_out(PREVIOUS, source := tmp_path / "source")
-    flags = "--no-restart", "--routers=2", "--held-log-percent=0"
-    cluster = MixedCluster(tmp_path / "data", *flags, source=source)
+    monkeypatch.setenv("QUORATE_HELD_LOG_PERCENT", "0")
+    cluster = MixedCluster(tmp_path / "data", "--no-restart", "--routers=2", source=source)
     cluster.start(STEP_S)
     try:
         writer = Writer(cluster)

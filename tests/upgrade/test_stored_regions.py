@@ -19,7 +19,8 @@ from tests.upgrade.regions import (
     live,
     until,
 )
-from tests.upgrade.stored_regions import BEFORE_THE_CUT, EARLIER, FEW, IN_A, THREE_NODES, unpack
+from tests.upgrade.samples import unpack
+from tests.upgrade.stored_regions import BEFORE_THE_CUT, EARLIER, FEW, IN_A, THREE_NODES
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -35,7 +36,7 @@ def regions(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("commit", [LAST_OF_0_X, FIRST_CANDIDATE])
 def test_both_regions_end_with_what_the_clients_wrote(tmp_path, regions, commit):
-    expected = unpack(commit, tmp_path)
+    expected = unpack("regions", commit, tmp_path)
     staged = [each.stat().st_size for each in tmp_path.glob("*/*/snapshots/*.snapshot")]
     assert commit != LAST_OF_0_X or max(staged) > 1_000_000
     with linked(*regions) as (a, b):
@@ -61,7 +62,7 @@ def test_both_regions_end_with_what_the_clients_wrote(tmp_path, regions, commit)
 
 def test_a_restored_copy_from_0_x_brings_no_item_back(tmp_path, regions):
     """Releases 0.x forgot deletions without a horizon, so nothing proves which of its items are deleted."""
-    unpack(LAST_OF_0_X, tmp_path)
+    unpack("regions", LAST_OF_0_X, tmp_path)
     shutil.rmtree(tmp_path / B)
     (tmp_path / EARLIER).rename(tmp_path / B)
     kept = live(FEW | BEFORE_THE_CUT | IN_A)

@@ -1,73 +1,55 @@
-"""Positions in streams, and triggers, of release 0.12.1 go on through a rolling upgrade."""
+"""Shard ids, iterators, positions, triggers and the tokens of watches and transactions outlive an upgrade."""
 
-import re
-import time
-from contextlib import ExitStack, closing
 from itertools import count, islice
 
-import boto3
 import grpc
 import pytest
 
-from proto.dynamodb_pb2 import FollowStreamRequest
+from proto.dynamodb_pb2 import FollowStreamRequest, WatchRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
-from quorate.client import Client
-from quorate.errors import NotExecuted
-from tests.cluster.harness import CREDENTIALS, scrub, split_partitions, wait_until
+from tests.cluster.harness import scrub, split_partitions, wait_until
 from tests.local.streams.table import keys_in
 from tests.support import triggers
-from tests.upgrade.releases import check_out
-from tests.upgrade.rolling import UpgradedCluster
+from tests.upgrade.releases import python_of
+from tests.upgrade.samples import commits_of, opened, serving
+from tests.upgrade.test_all_features import quorate
+from tests.upgrade.test_functions import FLAGS, await_lines, printed
 
 pytestmark = pytest.mark.timeout(600)
 
-RELEASE = "7246abae"
 BATCH = 20
+PRINTS = """
+def handler(event, context):
+    for record in event["Records"]:
+        print("got", record["dynamodb"]["Keys"]["pk"]["S"], event["shardId"])
+    return {"state": {}}
+"""
 
 
 class Application:
     """Writes numbered items, and reads their stream in every way."""
 
-    def __init__(self, cluster, stack):
-        self.cluster, self._stack = cluster, stack
-        self.tables, self.functions = self._client("dynamodb"), self._client("lambda")
-        self._streams = self._client("dynamodbstreams")
-        self.arn = triggers.create_table(
-            self.tables, Tags=[{"Key": "quorate:partitions", "Value": "1"}]
-        )
-        self.parents, self._numbers = {}, count()
-
-    def _client(self, name):
-        client = boto3.client(name, endpoint_url=self.cluster.http, **CREDENTIALS)
-        return self._stack.enter_context(closing(client))
+    def __init__(self, cluster, arn, first=0, parents=()):
+        self._cluster, self._arn, self._numbers = cluster, arn, count(first)
+        self._streams = cluster.api("dynamodbstreams")
+        self.parents = dict(parents)
 
     def put(self):
         keys = list(islice(self._numbers, BATCH))
-        triggers.put(self.tables, map(str, keys))
+        triggers.put(self._cluster.api("dynamodb"), map(str, keys))
         return keys
 
     def new_shards(self):
-        """Return the ids that are new. All routers must agree, and the known shards must be as they were."""
-        # The routers share a port, and each new connection goes to any of them.
-        one, *others = (
-            self._client("dynamodbstreams").describe_stream(StreamArn=self.arn)[
-                "StreamDescription"
-            ]["Shards"]
-            for _ in range(12)
-        )
-        assert all(other == one for other in others)
-        known, self.parents = self.parents, {s["ShardId"]: s.get("ParentShardId") for s in one}
+        """Return the ids that are new. The known shards must be as they were."""
+        shards = self._streams.describe_stream(StreamArn=self._arn)["StreamDescription"]["Shards"]
+        known, self.parents = self.parents, {s["ShardId"]: s.get("ParentShardId") for s in shards}
         assert known.items() <= self.parents.items()
         assert set(self.parents.values()) <= {None, *known}
         return [name for name in self.parents if name not in known]
 
-    def split(self):
-        assert split_partitions(self.cluster, "orders")
-        return self.new_shards()
-
     def iterator(self, shard, kind="TRIM_HORIZON", **members):
         return self._streams.get_shard_iterator(
-            StreamArn=self.arn, ShardId=shard, ShardIteratorType=kind, **members
+            StreamArn=self._arn, ShardId=shard, ShardIteratorType=kind, **members
         )["ShardIterator"]
 
     def read(self, iterator):
@@ -76,94 +58,103 @@ class Application:
     def follow(self, done, messages=None):
         """Return the keys in so many messages, or in all, and move the positions in `done`."""
         keys = []
-        with grpc.insecure_channel(self.cluster.grpc) as channel:
-            request = FollowStreamRequest(stream_arn=self.arn, after=done)
+        with grpc.insecure_channel(self._cluster.grpc) as channel:
+            request = FollowStreamRequest(stream_arn=self._arn, after=done)
             for batch in islice(DynamoDBStub(channel).FollowStream(request, timeout=60), messages):
                 keys += [int(each.dynamodb.keys.attributes["pk"].s) for each in batch.records]
                 done[batch.shard_id] = batch.resume_after
         return sorted(keys)
 
+    def watch(self, records=None, **members):
+        """Return the keys of so many records, or of all, and the token behind them."""
+        keys = []
+        with grpc.insecure_channel(self._cluster.grpc) as channel:
+            request = WatchRequest(stream_arn=self._arn, **members)
+            for message in DynamoDBStub(channel).Watch(request, timeout=60):
+                keys += [int(each.dynamodb.keys.attributes["pk"].s) for each in message.records]
+                if len(keys) == records:
+                    break
+        return sorted(keys), message.resume_token
 
-def switch_ms(cluster):
-    """Return the time from which shards get the new ids, once an admin has logged it."""
-    found = re.search(r"from_ms\D+(\d+)", cluster.log_path.read_text())
-    return found and int(found[1])
+
+def pay(client, amount="1"):
+    """Count up in one transaction, always under the same token."""
+    update = {
+        "TableName": "totals",
+        "Key": {"pk": {"S": "total"}},
+        "UpdateExpression": "ADD n :one",
+        "ExpressionAttributeValues": {":one": {"N": amount}},
+    }
+    client.transact_write_items(TransactItems=[{"Update": update}], ClientRequestToken="payment")
 
 
-def test_positions_and_triggers_go_on(tmp_path):
-    check_out(RELEASE, old := tmp_path / "old")
-    cluster = UpgradedCluster(tmp_path / "data", "--no-restart", "--routers=2", source=old)
-    events, done = [], {}
-
-    def function(event):
-        events.append(event)
-        return 200, b'{"state": {}}'
-
-    with ExitStack() as stack:
-        url = stack.enter_context(triggers.http_function(function))
-        stack.callback(cluster.stop)
-        cluster.start(180)
-        app = Application(cluster, stack)
+def make(source, data):
+    with serving(data, *FLAGS, source=source) as old:
+        client, functions, done = old.api("dynamodb"), old.api("lambda"), {}
+        arn = triggers.create_table(client, Tags=[{"Key": "quorate:partitions", "Value": "1"}])
+        app = Application(old, arn)
         assert app.put() == app.follow(done, 1)
         [root] = app.new_shards()
-        iterator, number = app.iterator(root, "LATEST"), done[root]
-        triggers.url_function(app.functions, url)
+        expected = {
+            "arn": arn,
+            "root": root,
+            "done": done,
+            "iterator": app.iterator(root, "LATEST"),
+        }
+        if "rpc Watch" in (source / "proto/dynamodb.proto").read_text():
+            expected["resume_token"] = app.watch(BATCH, start="TRIM_HORIZON")[1]
+        triggers.zip_function(functions, PRINTS)
         # Only the events of tumbling windows name their shard.
         uuid = triggers.connect(
-            app.functions, app.arn, StartingPosition="LATEST", TumblingWindowInSeconds=1
+            functions, arn, StartingPosition="LATEST", TumblingWindowInSeconds=1
         )
         wait_until(
-            lambda: app.functions.get_event_source_mapping(UUID=uuid)["State"] == "Enabled",
+            lambda: functions.get_event_source_mapping(UUID=uuid)["State"] == "Enabled",
             60,
             "the mapping",
         )
-        later = app.put()
+        await_lines(old, "function", *(f"got {key} {root}" for key in app.put()))
+        assert quorate(old, "split", "--wait", "orders", python=python_of(source))[0] == 0
+        assert len(app.new_shards()) == 2
+        triggers.create_table(client, "totals", None)
+        pay(client)
+        old.kill("admin-0")
+        app.put()
+    return expected | {"parents": app.parents}
 
-        nodes, admins, routers = (
-            [each["name"] for each in cluster.processes(role)]
-            for role in ("storagenode", "admin", "router")
-        )
-        client = stack.enter_context(Client(cluster.grpc, timeout=90))
-        with pytest.raises(NotExecuted):  # the old routers lack its methods
-            client.with_timeout(1).list_tables()
-        cluster.replace(nodes[0])
-        older = app.split()
-        code, report = scrub(cluster)
-        assert code == 0, report
-        for name in (*nodes[1:], *admins, routers[0]):
-            cluster.replace(name)
-        watch = stack.enter_context(client.watch("orders"))  # it finds the one new router
-        later += app.put()
-        older += app.split()
-        assert switch_ms(cluster) is None
-        cluster.replace(routers[1])
-        later += app.put()
-        from_ms = wait_until(
-            lambda: switch_ms(cluster), 90, "the admin finds no older process", 0.5
-        )
-        wait_until(lambda: time.time() * 1000 > from_ms, 60, "the time of the switch")
-        newer = app.split()
-        later += app.put()
-        assert max(older) < f"shardId-{from_ms:020d}" < min(newer)
 
-        assert app.read(iterator) == later[:BATCH]
-        assert (
-            app.read(app.iterator(root, "AFTER_SEQUENCE_NUMBER", SequenceNumber=number))
-            == later[:BATCH]
-        )
-        rest = [(key, name) for name in older + newer for key in app.read(app.iterator(name))]
+@pytest.mark.parametrize("commit", commits_of("streams"))
+def test_positions_tokens_and_triggers_go_on(tmp_path, commit):
+    """Of three stored batches, the readers have had one and the trigger two. The third is behind a split."""
+    with (
+        opened("streams", commit, data := tmp_path / "data") as stored,
+        serving(data, *FLAGS) as cluster,
+    ):
+        client, root, done = cluster.api("dynamodb"), stored["root"], stored["done"]
+        pay(client)
+        with pytest.raises(client.exceptions.IdempotentParameterMismatchException):
+            pay(client, "2")
+        totals = client.scan(TableName="totals", ConsistentRead=True)["Items"]
+        assert totals == [{"pk": {"S": "total"}, "n": {"N": "1"}}]
+
+        app = Application(cluster, stored["arn"], 3 * BATCH, stored["parents"])
+        assert not app.new_shards()
+        assert split_partitions(cluster, "orders")
+        assert max(stored["parents"]) < min(app.new_shards())
+        later = [*range(BATCH, 3 * BATCH), *app.put()]
+        after_number = app.iterator(root, "AFTER_SEQUENCE_NUMBER", SequenceNumber=done[root])
+        assert app.read(stored["iterator"]) == app.read(after_number) == later[:BATCH]
+        children = app.parents.keys() - {root}
+        rest = [(key, name) for name in children for key in app.read(app.iterator(name))]
         assert sorted(key for key, _ in rest) == later[BATCH:]
 
-        def delivered():
-            return {
-                (key, event["shardId"]) for event in events for key in keys_in(event["Records"])
-            }
-
-        wait_until(lambda: len(delivered()) >= len(later), 90, "the trigger")
-        assert delivered() == {*rest, *((key, root) for key in later[:BATCH])}
-        app.tables.update_table(TableName="orders", StreamSpecification={"StreamEnabled": False})
+        backlog = {f"got {key} {name}" for key, name in rest}
+        await_lines(cluster, "function", *backlog)
+        # The trigger's last checkpoint may lie before the end of the second batch.
+        assert printed(cluster, "function") - backlog <= {f"got {k} {root}" for k in later[:BATCH]}
+        client.update_table(TableName="orders", StreamSpecification={"StreamEnabled": False})
         assert app.follow(done) == later
-        watched = [
-            int(each["dynamodb"]["Keys"]["pk"]) for changes in watch for each in changes.records
-        ]
-        assert sorted(watched) == later[BATCH:]
+        if commit != "7246abae":  # it has no watches
+            assert app.watch(resume_token=stored["resume_token"])[0] == later
+        code, report = scrub(cluster)
+        assert code == 0, report

@@ -1,4 +1,4 @@
-"""A watch goes back and forth between release 0.17.5 and this one with its resume token."""
+"""A watch goes back and forth between the previous release and this one with its resume token."""
 
 import grpc
 
@@ -10,13 +10,13 @@ from tests.conformance.tables import create_request
 from tests.local.database import STREAM
 from tests.local.process import running_local
 from tests.support.enforcing import Server
-from tests.upgrade.releases import check_out, python_of
+from tests.upgrade.releases import PREVIOUS, check_out, python_of
 
 TABLE = create_request("items", "S", Tags=[{"Key": "quorate:partitions", "Value": "4"}], **STREAM)
 
 
 def test_each_release_goes_on_from_the_others_token(tmp_path):
-    check_out("128a0072", tmp_path / "old")
+    check_out(PREVIOUS, tmp_path / "old")
     old = python_of(tmp_path / "old")
     request = WatchRequest(start="TRIM_HORIZON", heartbeat_ms=500)
     # The first two turns leave some partitions without a record.
@@ -33,11 +33,11 @@ def test_each_release_goes_on_from_the_others_token(tmp_path):
             for key in written:
                 client.put_item(TableName="items", Item={"pk": {"S": key}})
             call = DynamoDBStub(channel).Watch(request, 60)
-            assert next(call).heartbeat_ms == (0 if python else 500)
+            assert next(call).heartbeat_ms == 500
             while len(seen) < count:
                 message = next(call)
                 seen += [each.dynamodb.keys.attributes["pk"].s for each in message.records]
                 request.resume_token = message.resume_token
             assert sorted(seen) == written
             positions = Progress("", request.resume_token).positions
-            assert (COMPLETE.items() <= positions.items()) == bool(turn)
+            assert COMPLETE.items() <= positions.items()
