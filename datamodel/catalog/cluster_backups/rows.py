@@ -8,6 +8,7 @@ from typing import Final, Literal, TypeAlias
 from datamodel.catalog.backups.rows import RestoreStatus
 from datamodel.catalog.cluster_backups.omissions import Omission, omissions_in_notes
 from datamodel.catalog.json_rows import json_row_kind
+from datamodel.catalog.row_kinds import RowKind
 
 ClusterBackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "FAILED", "DELETING"]
 
@@ -129,8 +130,12 @@ def _from_stored(order: RestoreOrderRow) -> RestoreOrderRow:
     return replace(order, omissions=(skipped,))
 
 
+def _order_rows() -> RowKind[RestoreOrderRow]:
+    plain = json_row_kind("restore_order", RestoreOrderRow, lambda row: row.restore_id)
+    return replace(plain, parse=lambda item: _from_stored(plain.parse(item)))
+
+
 CLUSTER_BACKUP_ROWS: Final = json_row_kind(
     "cluster_backup", ClusterBackupRow, lambda row: row.backup_id
 )
-_ORDERS: Final = json_row_kind("restore_order", RestoreOrderRow, lambda row: row.restore_id)
-RESTORE_ORDER_ROWS: Final = replace(_ORDERS, parse=lambda item: _from_stored(_ORDERS.parse(item)))
+RESTORE_ORDER_ROWS: Final = _order_rows()
