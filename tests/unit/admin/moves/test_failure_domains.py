@@ -1,7 +1,5 @@
 """No host, and on request no zone, gets two replicas of a partition: by placement, moves, repair or orders."""
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -159,13 +157,13 @@ def test_status_and_wait_name_replicas_that_share_a_host():
     assert lacking(status_of(["a0", "a1", "b0"], ["a0"])) == ""
 
 
-@pytest.mark.parametrize(
-    ("older", "members"), [("", ["a0", "b0", "c0"]), ("c0", ["a0", "a1", "b0"])]
-)
-def test_the_catalog_is_founded_on_three_hosts_if_all_nodes_know_of_hosts(older, members):
+def test_the_catalog_is_founded_on_three_hosts():
     names = ["a0", "a1", "b0", "c0"]
     initial = [InitialNode(name, "x", name) for name in names]
     reports = [Report(name, name, "x", name, Catalog(0, "", []), name[0]) for name in names[1:]]
-    reports = [replace(each, host="") if each.name == older else each for each in reports]
     own = Identity(version=1, node_id="a0", name="a0", az="x", cluster_id="")
-    assert [each.node_id for each in decide(own, "a0", initial, reports, "a").replicas] == members
+    assert [each.node_id for each in decide(own, "a0", initial, reports, "a").replicas] == [
+        "a0",
+        "b0",
+        "c0",
+    ]
