@@ -23,6 +23,7 @@ from pathlib import Path
 from unittest import mock
 
 import boto3
+from botocore.config import Config
 
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster
 from tests.damage.old_data import MASTER_KEY, extract, pack
@@ -95,7 +96,9 @@ class Cluster(LocalCluster):
         self.api = cache(self._api)
 
     def _api(self, service):
-        client = boto3.client(service, endpoint_url=self.http, **CREDENTIALS)
+        # The retries outlast the restart of an admin that `killing_migrations` has killed.
+        config = Config(retries={"mode": "standard", "total_max_attempts": 10})
+        client = boto3.client(service, endpoint_url=self.http, config=config, **CREDENTIALS)
         return self.clients.enter_context(closing(client))
 
 

@@ -11,7 +11,7 @@ import pytest
 from runtime.process.leveldb_binding import plyvel
 from runtime.time_bounds import STOP_S
 from storagenode.engines.engine import COPYING, DATA, INSTALLING
-from tests.cluster.harness import http_get, is_alive, is_whole, scrub, wait_until
+from tests.cluster.harness import are_together, http_get, is_alive, is_whole, scrub, wait_until
 from tests.support import triggers
 from tests.upgrade.rolling import STEP_S
 from tests.upgrade.samples import commits_of, opened, serving
@@ -93,6 +93,8 @@ def test_the_copy_is_finished(tmp_path, commit):
     ):
         wait_until(lambda: is_whole(cluster, set()), STEP_S, "all replicas serve", 0.5)
         wait_until(lambda: "snapshot installed" in cluster.log_path.read_text(), STEP_S, "the copy")
+        # A scrub gets no answers from a partition that is just joining a shared group.
+        wait_until(lambda: are_together(cluster), STEP_S, "a shared group", 0.3)
         code, report = scrub(cluster)
         assert code == 0, report
         pages = cluster.api("dynamodb").get_paginator("scan")
