@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from cli.client.definitions import Members
-from datamodel.api.requests import CreateTableInput
+from datamodel.api.requests.tables import CreateTableInput
 from datamodel.api.shape_checks import check_table_name
 from datamodel.api.shapes import decode_request
 from datamodel.catalog.tables.table_descriptions import render_table

@@ -11,7 +11,7 @@ from cli.seeding.files import Document
 from cli.seeding.items import FoundItem, is_typed, typed_items
 from cli.seeding.seed import Contents, Items, Table, step_of
 from cli.seeding.values import kind_of
-from datamodel.api.requests import CreateTableInput
+from datamodel.api.requests.tables import CreateTableInput
 
 _REPORTS: Final = ("ReturnValues", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics")
 """Members of writes that only change the answer."""

@@ -18,7 +18,7 @@ from datamodel.api.invalid_values import abridged_if_invalid
 from datamodel.api.json_members import JsonText, Long, Steps
 from datamodel.api.large_items import Needs, encode_if_valid, read_item, read_value
 from datamodel.api.operations import BY_NAME, Access, Wording
-from datamodel.api.requests import Shape
+from datamodel.api.requests.shape import Shape
 from datamodel.api.shape_checks import Types, decode_object
 from datamodel.api.shapes import (
     check_members,

@@ -15,7 +15,6 @@ from typing import Any, Final
 
 import msgspec
 
-from datamodel.api import global_table_requests, requests
 from datamodel.api.member_faults import check_constraints
 from datamodel.api.nulls import check_nulls, make_null_names_empty
 from datamodel.api.operations import (
@@ -26,7 +25,17 @@ from datamodel.api.operations import (
     Names,
     Wording,
 )
-from datamodel.api.requests import Shape
+from datamodel.api.requests import (
+    backups,
+    bulk,
+    global_tables,
+    items,
+    statements,
+    streams,
+    tables,
+    transactions,
+)
+from datamodel.api.requests.shape import Shape
 from datamodel.api.shape_checks import (
     Types,
     check_table_name,
@@ -55,7 +64,16 @@ _MODEL: Final[dict[str, Any]] = json.loads(
 )
 _SHAPES: Final[dict[str, Any]] = enforced_shapes(_MODEL["shapes"])
 
-REQUEST_TYPES: Final = requests.REQUEST_TYPES | global_table_requests.REQUEST_TYPES
+REQUEST_TYPES: Final = {
+    **backups.REQUEST_TYPES,
+    **bulk.REQUEST_TYPES,
+    **global_tables.REQUEST_TYPES,
+    **items.REQUEST_TYPES,
+    **statements.REQUEST_TYPES,
+    **streams.REQUEST_TYPES,
+    **tables.REQUEST_TYPES,
+    **transactions.REQUEST_TYPES,
+}
 """The request class of each operation, by its name."""
 
 # Every operation of the service, by the name that X-Amz-Target carries.

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from datamodel.api.operations import BY_NAME, Access
-from datamodel.api.requests import QueryInput
+from datamodel.api.requests.items import QueryInput
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError
 from datamodel.items.key_encoding import KeySchema

@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from datamodel.api.requests import AttributeValueUpdate, ExpectedAttributeValue
-from datamodel.api.requests import Condition as ConditionMember
+from datamodel.api.requests.items import AttributeValueUpdate, ExpectedAttributeValue
+from datamodel.api.requests.items import Condition as ConditionMember
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
     Condition,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from datamodel.api.requests import BatchExecuteStatementInput, BatchStatementRequest
+from datamodel.api.requests.statements import BatchExecuteStatementInput, BatchStatementRequest
 from datamodel.errors import (
     AccessDeniedError,
     ConditionalCheckFailedError,

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from datamodel.api.requests import BatchGetItemInput, KeysAndAttributes
+from datamodel.api.requests.items import BatchGetItemInput, KeysAndAttributes
 from datamodel.errors import DynamoDBError, OverloadError, ValidationError
 from datamodel.expressions import Projection
 from datamodel.items.encoded_items import encode_as_sent

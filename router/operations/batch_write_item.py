@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from datamodel.api.requests import BatchWriteItemInput, WriteRequest
+from datamodel.api.requests.items import BatchWriteItemInput, WriteRequest
 from datamodel.errors import DynamoDBError, OverloadError, ValidationError, error_for_code
 from datamodel.items.encoded_items import encode_as_sent
 from datamodel.items.items import (

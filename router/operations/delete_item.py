@@ -1,6 +1,6 @@
 """DeleteItem: remove the item with a key, if there is one."""
 
-from datamodel.api.requests import DeleteItemInput
+from datamodel.api.requests.items import DeleteItemInput
 from datamodel.items.items import normalise_item
 from datamodel.items.key_encoding import check_key
 from proto.wire.messages import DELETE

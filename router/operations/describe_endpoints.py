@@ -2,7 +2,7 @@
 
 import msgspec
 
-from datamodel.api.requests import DescribeEndpointsRequest
+from datamodel.api.requests.tables import DescribeEndpointsRequest
 from router.context import Call
 
 CACHE_PERIOD_MINUTES = 1440

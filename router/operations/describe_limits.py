@@ -1,6 +1,6 @@
 """DescribeLimits: the capacity that an account and a table may have."""
 
-from datamodel.api.requests import DescribeLimitsInput
+from datamodel.api.requests.tables import DescribeLimitsInput
 from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLE_CAPACITY_UNITS_MAX
 from router.context import Call
 

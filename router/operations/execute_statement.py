@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from datamodel.api.requests import ExecuteStatementInput
+from datamodel.api.requests.statements import ExecuteStatementInput
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.partiql import Select, prepare_parameters, prepare_statement

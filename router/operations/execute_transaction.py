@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from datamodel.api.requests import ExecuteTransactionInput, ParameterizedStatement
+from datamodel.api.requests.statements import ExecuteTransactionInput, ParameterizedStatement
 from datamodel.catalog.tables.table_descriptions import table_name_of
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
 from datamodel.items.attribute_values import AttributeValue, value_size

@@ -1,6 +1,6 @@
 """GetItem: one item by its key."""
 
-from datamodel.api.requests import GetItemInput
+from datamodel.api.requests.items import GetItemInput
 from datamodel.expressions import Projection
 from datamodel.items.items import Item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from datamodel.api.requests import SSESpecification
+from datamodel.api.requests.tables import SSESpecification
 from datamodel.catalog.kms.rows import KmsKey
 from datamodel.catalog.tables.encryption import BUILT_IN, Encryption, KeyName, requested_key
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -1,6 +1,6 @@
 """PutItem: write a whole item, in place of one with the same key."""
 
-from datamodel.api.requests import PutItemInput
+from datamodel.api.requests.items import PutItemInput
 from datamodel.items.items import ReadOnlyItem, check_item_size, normalise_read_only
 from datamodel.items.key_encoding import check_item_key
 from proto.wire.messages import PUT

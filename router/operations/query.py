@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from datamodel.api.requests import QueryInput
+from datamodel.api.requests.items import QueryInput
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
     KeyExpression,

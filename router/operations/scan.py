@@ -1,6 +1,6 @@
 """Scan: all items of a table or index, or of one segment of it, in the order of keys."""
 
-from datamodel.api.requests import ScanInput
+from datamodel.api.requests.items import ScanInput
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
     check_placeholders_allowed,

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from datamodel.api.requests import SearchVectorsInput
+from datamodel.api.requests.items import SearchVectorsInput
 from datamodel.errors import ServiceUnavailableError, ValidationError
 from datamodel.expressions import (
     check_placeholders,

@@ -1,6 +1,6 @@
 """TransactGetItems: up to 100 items of any tables as they were together at one moment."""
 
-from datamodel.api.requests import Get, TransactGetItemsInput
+from datamodel.api.requests.transactions import Get, TransactGetItemsInput
 from datamodel.items.items import decode_item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from router.context import Call

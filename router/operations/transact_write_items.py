@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from datamodel.api.requests import (
+from datamodel.api.requests.transactions import (
     ConditionCheck,
     Delete,
     Put,

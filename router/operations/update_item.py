@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from datamodel.api.requests import UpdateItemInput
+from datamodel.api.requests.items import UpdateItemInput
 from datamodel.items.items import normalise_item
 from datamodel.items.key_encoding import check_key
 from proto.wire.messages import (

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from datamodel.api.requests import QueryInput, ScanInput
+from datamodel.api.requests.items import QueryInput, ScanInput
 from datamodel.items.items import encode_item
 from router.admission.capacity import consumed_capacity
 from router.context import Call

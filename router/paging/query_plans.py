@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from datamodel.api.requests import QueryInput
+from datamodel.api.requests.items import QueryInput
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
     IndexKeyCondition,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from datamodel.api.requests import ScanInput
+from datamodel.api.requests.items import ScanInput
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import type_of
 from datamodel.items.key_encoding import KeySchema, check_key, segment_range, table_range

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from datamodel.api.requests import BatchStatementRequest, ParameterizedStatement
+from datamodel.api.requests.statements import BatchStatementRequest, ParameterizedStatement
 from datamodel.errors import DynamoDBError
 from router.context import Call
 

@@ -7,7 +7,7 @@ from uuid import UUID
 
 import msgspec
 
-from datamodel.api.requests import CreateTableInput, UpdateTableInput
+from datamodel.api.requests.tables import CreateTableInput, UpdateTableInput
 from datamodel.catalog.global_tables.replica_descriptions import render_replicas
 from datamodel.catalog.jobs import ending_stream, new_stream, sharing_prefix
 from datamodel.catalog.row_kinds import RowT

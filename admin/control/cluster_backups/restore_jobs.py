@@ -23,7 +23,7 @@ from admin.control.cluster_backups.services import add_services, await_triggers
 from admin.control.cluster_backups.stored import PlannedTable, RestorePlan
 from admin.control.cluster_backups.table_keys import restored_key
 from admin.control.jobs import NotYet, Waits
-from datamodel.api.requests import RestoreTableFromBackupInput
+from datamodel.api.requests.backups import RestoreTableFromBackupInput
 from datamodel.catalog.alarms.rows import Account, AlarmRow
 from datamodel.catalog.backups.jobs import restore_job
 from datamodel.catalog.backups.overrides import table_request

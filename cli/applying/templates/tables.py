@@ -26,7 +26,7 @@ from cli.seeding.seed import Resource
 from cli.seeding.templates import tables
 from cli.seeding.templates.inputs import Inputs
 from cli.seeding.values import Value, text_of
-from datamodel.api.requests import Tag
+from datamodel.api.requests.tables import Tag
 from datamodel.catalog.backups.rows import RECOVERY_DAYS_MAX
 from datamodel.catalog.insight_rows import ALL_KEYS
 from datamodel.catalog.resource_policies.requests import check_resource_policy

@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 
 from msgspec.structs import replace
 
-from datamodel.api.requests import StartBulkPutItemsInput
+from datamodel.api.requests.bulk import StartBulkPutItemsInput
 from datamodel.catalog.backups.arns import bulk_operation_arn
 from datamodel.catalog.backups.bucket_jobs import check_prefix
 from datamodel.catalog.backups.wording import invalid_request

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from datamodel.api.requests import ListBackupsInput
+from datamodel.api.requests.backups import ListBackupsInput
 from datamodel.catalog.backups.arns import backup_arn, parse_start_of_backups
 from datamodel.catalog.backups.rows import STUCK_MS, BackupRow, RestoreRow
 from datamodel.catalog.backups.wording import invalid_request, milliseconds, time_text

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from datamodel.api.requests import ExportTableToPointInTimeInput, FilterSpecification
+from datamodel.api.requests.bulk import ExportTableToPointInTimeInput, FilterSpecification
 from datamodel.api.table_names import TABLE_ARN
 from datamodel.catalog.backups.bucket_jobs import check_prefix
 from datamodel.catalog.backups.exports import ExportRow, Period, read_selection

@@ -5,7 +5,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from datamodel.api.requests import FilterSpecification
+from datamodel.api.requests.bulk import FilterSpecification
 from datamodel.catalog.backups.arns import export_arn
 from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.json_rows import json_row_kind

@@ -10,7 +10,8 @@ from typing import Final
 
 import msgspec
 
-from datamodel.api.requests import CreateTableInput, ImportTableInput
+from datamodel.api.requests.bulk import ImportTableInput
+from datamodel.api.requests.tables import CreateTableInput
 from datamodel.catalog.backups.bucket_jobs import newest_first
 from datamodel.catalog.backups.imports import ImportRow
 from datamodel.catalog.backups.wording import invalid_request

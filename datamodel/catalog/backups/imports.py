@@ -5,7 +5,7 @@ from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
-from datamodel.api.requests import ImportTableInput
+from datamodel.api.requests.bulk import ImportTableInput
 from datamodel.catalog.backups.arns import import_arn
 from datamodel.catalog.backups.positions import Position
 from datamodel.catalog.json_rows import json_row_kind

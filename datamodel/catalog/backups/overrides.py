@@ -13,7 +13,11 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from datamodel.api.requests import (
+from datamodel.api.requests.backups import (
+    RestoreTableFromBackupInput,
+    RestoreTableToPointInTimeInput,
+)
+from datamodel.api.requests.tables import (
     AttributeDefinition,
     CreateTableInput,
     GlobalSecondaryIndex,
@@ -22,8 +26,6 @@ from datamodel.api.requests import (
     OnDemandThroughput,
     Projection,
     ProvisionedThroughput,
-    RestoreTableFromBackupInput,
-    RestoreTableToPointInTimeInput,
     VectorIndex,
 )
 from datamodel.catalog.backups.wording import invalid_request

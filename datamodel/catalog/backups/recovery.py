@@ -7,7 +7,10 @@ Sources: findings on the service published in October 2026 by the authors of an 
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import PointInTimeRecoverySpecification, RestoreTableToPointInTimeInput
+from datamodel.api.requests.backups import (
+    PointInTimeRecoverySpecification,
+    RestoreTableToPointInTimeInput,
+)
 from datamodel.catalog.backups.rows import RECOVERY_DAYS_MAX, ArchiveRow, Moment
 from datamodel.catalog.backups.times import SPOILED, moment_at, restorable, spoiled_at
 from datamodel.catalog.backups.wording import invalid_request, milliseconds, time_text

@@ -7,7 +7,7 @@ Sources: findings on the service published in October 2026 by the authors of an 
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
-from datamodel.api.requests import RestoreTableToPointInTimeInput
+from datamodel.api.requests.backups import RestoreTableToPointInTimeInput
 from datamodel.api.table_names import TABLE_ARN, table_name_fault
 from datamodel.catalog.backups.arns import is_region_name, time_of_id
 from datamodel.catalog.backups.descriptions import is_being_restored

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from datamodel.api.global_table_requests import ReplicaUpdate
+from datamodel.api.requests.global_tables import ReplicaUpdate
 from datamodel.catalog.global_tables.locked_replicas import render_replica_status
 from datamodel.catalog.global_tables.members import Event, Member, State, members_of
 from datamodel.catalog.global_tables.membership import (

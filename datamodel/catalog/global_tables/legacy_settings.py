@@ -7,7 +7,7 @@ UpdateTableReplicaAutoScaling, which does the same for the newer version.
 import json
 from collections.abc import Iterator
 
-from datamodel.api.global_table_requests import (
+from datamodel.api.requests.global_tables import (
     AutoScalingSettingsUpdate,
     UpdateGlobalTableSettingsInput,
 )

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from datamodel.api.global_table_requests import AutoScalingSettingsUpdate
+from datamodel.api.requests.global_tables import AutoScalingSettingsUpdate
 from datamodel.catalog.global_tables.shared_settings import of_index, of_region, setting_in
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.scaling.targets import (

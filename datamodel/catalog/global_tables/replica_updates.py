@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     CreateReplicationGroupMemberAction,
     OnDemandThroughputOverride,
     ProvisionedThroughputOverride,

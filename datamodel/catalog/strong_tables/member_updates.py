@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from datamodel.api.requests import CreateReplicationGroupMemberAction, UpdateTableInput
+from datamodel.api.requests.tables import CreateReplicationGroupMemberAction, UpdateTableInput
 from datamodel.catalog.global_tables.replica_updates import (
     IN_USE,
     LOCAL_REGION,

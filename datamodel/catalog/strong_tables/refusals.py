@@ -6,7 +6,7 @@ authors of an AWS controller (DDB-TABLE-260) and of a suite that compares emulat
 
 from typing import Final
 
-from datamodel.api.requests import UpdateTableInput
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.catalog.global_tables.replica_updates import IN_USE
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ResourceInUseError, ValidationError

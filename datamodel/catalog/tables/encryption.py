@@ -9,7 +9,7 @@ A change of the key begins here, with `changing_to`. The acting admin carries it
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from datamodel.api.requests import SSESpecification
+from datamodel.api.requests.tables import SSESpecification
 from datamodel.errors import ValidationError
 
 MANAGED_ALIAS: Final = "alias/aws/dynamodb"

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, Protocol
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     CreateGlobalSecondaryIndexAction,
     GlobalSecondaryIndex,
     KeySchemaElement,

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     CreateGlobalSecondaryIndexAction,
     CreateVectorIndexAction,
     DeleteGlobalSecondaryIndexAction,

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
-from datamodel.api.requests import Tag
+from datamodel.api.requests.tables import Tag
 from datamodel.api.stream_arns import split_stream_arn
 from datamodel.api.table_names import (
     TABLE_ARN,

@@ -10,7 +10,7 @@ and have a maximum of their own: a table's maximum is the table's alone (DDB-TAB
 from collections.abc import Collection
 from typing import Final
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     CreateGlobalSecondaryIndexAction,
     CreateTableInput,
     GlobalSecondaryIndex,

@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     AttributeDefinition,
     CreateTableInput,
     KeySchemaElement,

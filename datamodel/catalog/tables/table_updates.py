@@ -18,7 +18,7 @@ ExtendDB in October and November 2026.
 from dataclasses import dataclass, replace
 from typing import Final
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     OnDemandThroughput,
     ProvisionedThroughput,
     StreamSpecification,

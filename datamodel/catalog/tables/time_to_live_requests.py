@@ -11,7 +11,7 @@ ExtendDB (2026-10-25).
 from dataclasses import replace
 from typing import Any, Final
 
-from datamodel.api.requests import TimeToLiveSpecification
+from datamodel.api.requests.tables import TimeToLiveSpecification
 from datamodel.catalog.tables.table_descriptions import TableDescription, TimeToLive
 from datamodel.errors import ResourceInUseError, ValidationError
 from datamodel.stored_times import is_recent

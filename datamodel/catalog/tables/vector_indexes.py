@@ -6,7 +6,7 @@ filters is modelled on the one for HASH attributes.
 
 from collections.abc import Mapping, Sequence
 
-from datamodel.api.requests import CreateVectorIndexAction, VectorIndex
+from datamodel.api.requests.tables import CreateVectorIndexAction, VectorIndex
 from datamodel.catalog.tables.global_index_requests import check_projected_count, checked_projection
 from datamodel.catalog.tables.table_descriptions import INVALID, TableDescription
 from datamodel.errors import ValidationError

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from datamodel.api.requests import (
+from datamodel.api.requests.tables import (
     GlobalSecondaryIndexUpdate,
     ProvisionedThroughput,
     UpdateGlobalSecondaryIndexAction,

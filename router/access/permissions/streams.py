@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from datamodel.api.requests import ScanInput
+from datamodel.api.requests.items import ScanInput
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.catalog.rows import StreamRow
 from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn

@@ -6,7 +6,7 @@ A strong table is backed up by the stretch cluster, once for all its regions.
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import CreateBackupInput
+from datamodel.api.requests.backups import CreateBackupInput
 from datamodel.catalog.backups.arns import new_id
 from datamodel.catalog.backups.descriptions import check_can_add_backup, render_details
 from datamodel.catalog.backups.jobs import backup_job

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import DeleteBackupInput
+from datamodel.api.requests.backups import DeleteBackupInput
 from datamodel.catalog.backups.arns import parse_backup_arn
 from datamodel.catalog.backups.descriptions import check_can_delete_backup, render_backup
 from datamodel.catalog.backups.rows import BackupRow, RestoreRow

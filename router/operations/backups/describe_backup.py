@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeBackupInput
+from datamodel.api.requests.backups import DescribeBackupInput
 from datamodel.catalog.backups.arns import parse_backup_arn
 from datamodel.catalog.backups.descriptions import render_backup
 from datamodel.catalog.backups.rows import BackupRow

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeContinuousBackupsInput
+from datamodel.api.requests.backups import DescribeContinuousBackupsInput
 from datamodel.catalog.backups.recovery import is_on, render_recovery
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.backups.wording import no_such_table

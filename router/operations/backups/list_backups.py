@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import ListBackupsInput
+from datamodel.api.requests.backups import ListBackupsInput
 from datamodel.catalog.backups.descriptions import list_backups
 from datamodel.catalog.backups.rows import BackupRow
 from router.context import Call

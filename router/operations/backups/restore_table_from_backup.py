@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import RestoreTableFromBackupInput
+from datamodel.api.requests.backups import RestoreTableFromBackupInput
 from datamodel.catalog.backups.arns import Arn, parse_backup_arn
 from datamodel.catalog.backups.descriptions import check_is_available
 from datamodel.catalog.backups.restores import check_across_regions

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import RestoreTableToPointInTimeInput
+from datamodel.api.requests.backups import RestoreTableToPointInTimeInput
 from datamodel.catalog.backups.recovery import (
     asked_time_ms,
     check_not_both_times,

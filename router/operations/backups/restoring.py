@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from datamodel.api.requests import SSESpecification
+from datamodel.api.requests.tables import SSESpecification
 from datamodel.catalog.backups.jobs import restore_job
 from datamodel.catalog.backups.overrides import RestoreRequest, table_request
 from datamodel.catalog.backups.restores import check_can_restore, render_summary

@@ -7,7 +7,7 @@ For a strong table the region's admin passes the setting on to the stretch clust
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import UpdateContinuousBackupsInput
+from datamodel.api.requests.backups import UpdateContinuousBackupsInput
 from datamodel.catalog.backups.recovery import (
     check_switch,
     has_begun,

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from datamodel.api.global_table_requests import CreateGlobalTableInput
+from datamodel.api.requests.global_tables import CreateGlobalTableInput
 from datamodel.catalog.global_tables.legacy import (
     check_alike,
     check_regions,

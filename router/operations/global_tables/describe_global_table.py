@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.global_table_requests import DescribeGlobalTableInput
+from datamodel.api.requests.global_tables import DescribeGlobalTableInput
 from datamodel.catalog.global_tables.legacy import no_global_table, render_global_table
 from router.context import Call
 from router.operations.global_tables.replicas import is_legacy

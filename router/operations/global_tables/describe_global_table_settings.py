@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.global_table_requests import DescribeGlobalTableSettingsInput
+from datamodel.api.requests.global_tables import DescribeGlobalTableSettingsInput
 from datamodel.catalog.global_tables.legacy import no_global_table
 from datamodel.catalog.global_tables.replica_scaling import render_replica_settings
 from router.context import Call

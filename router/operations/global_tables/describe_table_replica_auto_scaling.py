@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.global_table_requests import DescribeTableReplicaAutoScalingInput
+from datamodel.api.requests.global_tables import DescribeTableReplicaAutoScalingInput
 from datamodel.catalog.global_tables.replica_scaling import no_global_table, render_replica_scaling
 from datamodel.catalog.strong_tables.descriptions import as_global_table
 from datamodel.catalog.tables.table_descriptions import TableDescription

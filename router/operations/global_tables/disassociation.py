@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from datamodel.api.requests import UpdateTableInput
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.catalog.global_tables.disassociation import (
     begin_disassociation,
     cannot_disassociate,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.api.global_table_requests import ListGlobalTablesInput
+from datamodel.api.requests.global_tables import ListGlobalTablesInput
 from datamodel.catalog.global_tables.legacy import legacy_part
 from datamodel.catalog.rows import tables_range
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from datamodel.api.requests import UpdateTableInput
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.catalog.global_tables.replica_scaling import check_writes_are_scaled
 from datamodel.catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
 from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from datamodel.api.requests import ReplicationGroupUpdate, UpdateTableInput
+from datamodel.api.requests.tables import ReplicationGroupUpdate, UpdateTableInput
 from datamodel.catalog.global_tables.replica_scaling import (
     ScalingUpdate,
     as_settings,

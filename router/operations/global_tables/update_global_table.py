@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from datamodel.api.global_table_requests import UpdateGlobalTableInput
+from datamodel.api.requests.global_tables import UpdateGlobalTableInput
 from datamodel.catalog.global_tables.legacy import (
     check_known,
     no_global_table,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.global_table_requests import UpdateGlobalTableSettingsInput
+from datamodel.api.requests.global_tables import UpdateGlobalTableSettingsInput
 from datamodel.catalog.global_tables.legacy import legacy_part, no_global_table
 from datamodel.catalog.global_tables.legacy_settings import changed_settings, scaling_updates
 from datamodel.catalog.global_tables.replica_scaling import as_settings, render_replica_settings

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from datamodel.api.global_table_requests import (
+from datamodel.api.requests.global_tables import (
     AutoScalingSettingsUpdate,
     UpdateTableReplicaAutoScalingInput,
 )

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeContributorInsightsInput
+from datamodel.api.requests.tables import DescribeContributorInsightsInput
 from router.context import Call
 from router.operations.insights.settings import fetch_setting
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.api.requests import ListContributorInsightsInput
+from datamodel.api.requests.tables import ListContributorInsightsInput
 from datamodel.catalog.insight_rows import InsightRow
 from datamodel.errors import ValidationError
 from datamodel.listings import Listing, if_more

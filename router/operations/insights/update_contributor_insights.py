@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import UpdateContributorInsightsInput
+from datamodel.api.requests.tables import UpdateContributorInsightsInput
 from datamodel.catalog.insight_rows import RULES_MAX, InsightRow
 from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.errors import LimitExceededError

@@ -1,6 +1,6 @@
 """DescribeKinesisStreamingDestination: a table's destinations, including those that have ended."""
 
-from datamodel.api.requests import DescribeKinesisStreamingDestinationInput
+from datamodel.api.requests.streams import DescribeKinesisStreamingDestinationInput
 from datamodel.catalog.triggers.rows import Members, WorkerRow
 from datamodel.services.triggers.destinations import describe_destination
 from router.context import Call

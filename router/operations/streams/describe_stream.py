@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeStreamInput
+from datamodel.api.requests.streams import DescribeStreamInput
 from datamodel.catalog.rows import StreamRow
 from datamodel.catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.errors import ValidationError

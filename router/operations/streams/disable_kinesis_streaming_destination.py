@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from datamodel.api.requests import KinesisStreamingDestinationInput
+from datamodel.api.requests.streams import KinesisStreamingDestinationInput
 from datamodel.catalog.triggers.rows import DestinationRow, Members
 from datamodel.services.triggers.destinations import wrong_state
 from router.context import Call

@@ -2,7 +2,7 @@
 
 from uuid import UUID
 
-from datamodel.api.requests import KinesisStreamingDestinationInput
+from datamodel.api.requests.streams import KinesisStreamingDestinationInput
 from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting
 from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.triggers.rows import DestinationRow, Members

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from datamodel.api.requests import GetRecordsInput
+from datamodel.api.requests.streams import GetRecordsInput
 from datamodel.catalog.tables.table_descriptions import INVALID
 from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.context import Call

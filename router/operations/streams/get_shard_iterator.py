@@ -8,7 +8,7 @@ import math
 from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.api.requests import GetShardIteratorInput
+from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.catalog.rows import StreamRow
 from datamodel.catalog.tables.table_descriptions import INVALID

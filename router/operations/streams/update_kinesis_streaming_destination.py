@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from datamodel.api.requests import UpdateKinesisStreamingDestinationInput
+from datamodel.api.requests.streams import UpdateKinesisStreamingDestinationInput
 from datamodel.catalog.triggers.rows import DestinationRow, Members
 from datamodel.errors import ValidationError
 from datamodel.services.triggers.destinations import wrong_state

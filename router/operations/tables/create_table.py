@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from datamodel.api.requests import CreateTableInput, WarmThroughput
+from datamodel.api.requests.tables import CreateTableInput, WarmThroughput
 from datamodel.catalog.resource_policies.requests import with_document
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.rows import (

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DeleteResourcePolicyInput
+from datamodel.api.requests.tables import DeleteResourcePolicyInput
 from datamodel.catalog.resource_policies.requests import check_revision, without_document
 from router.context import Call
 from router.operations.tables.policy_attachments import fetch_attachment

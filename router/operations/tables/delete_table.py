@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import DeleteTableInput
+from datamodel.api.requests.tables import DeleteTableInput
 from datamodel.catalog.backups.rows import STUCK_MS
 from datamodel.catalog.global_tables.replica_updates import is_protected
 from datamodel.catalog.job_kinds import (

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeTableInput
+from datamodel.api.requests.tables import DescribeTableInput
 from datamodel.catalog.backups.restores import render_summary
 from datamodel.catalog.backups.rows import RestoreRow, row_name
 from datamodel.catalog.tables.table_descriptions import table_not_found

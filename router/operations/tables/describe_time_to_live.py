@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeTimeToLiveInput
+from datamodel.api.requests.tables import DescribeTimeToLiveInput
 from datamodel.catalog.tables.table_descriptions import check_is_filled, table_not_found
 from datamodel.catalog.tables.time_to_live_requests import render_time_to_live
 from router.context import Call

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import GetResourcePolicyInput
+from datamodel.api.requests.tables import GetResourcePolicyInput
 from datamodel.catalog.resource_policies.requests import policy_not_found
 from datamodel.policies.bindings import show_principals
 from router.context import Call

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import ListTablesInput
+from datamodel.api.requests.tables import ListTablesInput
 from datamodel.catalog.rows import table_key, tables_range
 from datamodel.catalog.tables.system_tables import SUBJECTS, users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import ListTagsOfResourceInput
+from datamodel.api.requests.tables import ListTagsOfResourceInput
 from datamodel.catalog.tables.table_descriptions import (
     check_is_filled,
     resource_not_found,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import PutResourcePolicyInput
+from datamodel.api.requests.tables import PutResourcePolicyInput
 from datamodel.catalog.resource_policies.requests import check_revision, with_document
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from datamodel.api.requests import TagResourceInput
+from datamodel.api.requests.tables import TagResourceInput
 from datamodel.catalog.tables.table_descriptions import (
     INVALID,
     PARTITIONS_TAG,

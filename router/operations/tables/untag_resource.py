@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from datamodel.api.requests import UntagResourceInput
+from datamodel.api.requests.tables import UntagResourceInput
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     check_tag_count,

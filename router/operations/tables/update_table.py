@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import UpdateTableInput
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.catalog.global_tables.replica_updates import (
     check_replica_updates,
     check_replicas_are_settled,

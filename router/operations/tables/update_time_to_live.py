@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from datamodel.api.requests import UpdateTimeToLiveInput
+from datamodel.api.requests.tables import UpdateTimeToLiveInput
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.strong_tables.refusals import check_is_not_strong, no_time_to_live

@@ -4,7 +4,7 @@ import time
 import timeit
 from functools import partial
 
-from datamodel.api.requests import GetItemInput
+from datamodel.api.requests.items import GetItemInput
 from router.access.permissions.gate import authorise_request, authorise_table
 from router.context import Call, RequestContext
 from tests.local.permissions.harness import TABLES, allow, only, running, user

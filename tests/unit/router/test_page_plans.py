@@ -2,7 +2,7 @@
 
 import pytest
 
-from datamodel.api.requests import QueryInput, ScanInput
+from datamodel.api.requests.items import QueryInput, ScanInput
 from datamodel.catalog.rows import PartitionRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError

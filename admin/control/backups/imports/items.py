@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from datamodel.api.requests import CsvOptions, ImportTableInput
+from datamodel.api.requests.bulk import CsvOptions, ImportTableInput
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
 from datamodel.files.records import Entry, Fault, Layout, cut

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import ListBulkOperationsInput
+from datamodel.api.requests.bulk import ListBulkOperationsInput
 from datamodel.catalog.backups.bucket_jobs import newest_first
 from datamodel.catalog.backups.bulk_puts import BulkRow, render_bulk_summary
 from router.context import Call

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import StartBulkPutItemsInput
+from datamodel.api.requests.bulk import StartBulkPutItemsInput
 from datamodel.catalog.backups.arns import new_id
 from datamodel.catalog.backups.bulk_puts import (
     BulkRow,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeExportInput
+from datamodel.api.requests.bulk import DescribeExportInput
 from datamodel.catalog.backups.arns import export_not_found, parse_export_arn
 from datamodel.catalog.backups.exports import ExportRow, render_export
 from router.context import Call

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import ExportTableToPointInTimeInput
+from datamodel.api.requests.bulk import ExportTableToPointInTimeInput
 from datamodel.catalog.backups.arns import new_id
 from datamodel.catalog.backups.export_requests import (
     RUNNING_MAX,

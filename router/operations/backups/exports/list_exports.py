@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from datamodel.api.requests import ListExportsInput
+from datamodel.api.requests.bulk import ListExportsInput
 from datamodel.catalog.backups.bucket_jobs import newest_first
 from datamodel.catalog.backups.export_requests import exported_table
 from datamodel.catalog.backups.exports import ExportRow, render_export_summary

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import DescribeImportInput
+from datamodel.api.requests.bulk import DescribeImportInput
 from datamodel.catalog.backups.arns import import_not_found, parse_import_arn
 from datamodel.catalog.backups.imports import ImportRow, render_import
 from router.context import Call

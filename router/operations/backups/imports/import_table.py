@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests import ImportTableInput
+from datamodel.api.requests.bulk import ImportTableInput
 from datamodel.catalog.backups.arns import new_id
 from datamodel.catalog.backups.import_requests import (
     check_can_import,

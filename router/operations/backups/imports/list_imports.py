@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests import ListImportsInput
+from datamodel.api.requests.bulk import ListImportsInput
 from datamodel.catalog.backups.export_requests import exported_table
 from datamodel.catalog.backups.import_requests import import_page
 from datamodel.catalog.backups.imports import ImportRow, render_import_summary

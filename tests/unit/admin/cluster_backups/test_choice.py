@@ -16,7 +16,7 @@ from admin.control.cluster_backups.choice import (
     salvage,
 )
 from admin.control.cluster_backups.context import Refused
-from datamodel.api.requests import CreateTableInput
+from datamodel.api.requests.tables import CreateTableInput
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Window
 from datamodel.catalog.cluster_backups.omissions import (
     OMISSIONS_KEPT,

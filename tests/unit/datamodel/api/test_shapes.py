@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from datamodel.api import requests
+from datamodel.api.requests.items import GetItemInput, QueryInput
+from datamodel.api.requests.tables import CreateTableInput, KeySchemaElement, ProvisionedThroughput
 from datamodel.api.shapes import (
     IMPLEMENTED_OPERATIONS,
     OPERATIONS,
@@ -30,9 +31,7 @@ def test_a_right_request_becomes_its_type():
     request = decode_request(
         "GetItem", body({**KEY, "ConsistentRead": True, "Unknown": 1, "AttributesToGet": None})
     )
-    assert request == requests.GetItemInput(
-        TableName="users", Key={"pk": {"S": "a"}}, ConsistentRead=True
-    )
+    assert request == GetItemInput(TableName="users", Key={"pk": {"S": "a"}}, ConsistentRead=True)
 
 
 def test_nested_structures_are_typed():
@@ -48,11 +47,11 @@ def test_nested_structures_are_typed():
             }
         ),
     )
-    assert isinstance(request, requests.CreateTableInput)
-    assert request.ProvisionedThroughput == requests.ProvisionedThroughput(
+    assert isinstance(request, CreateTableInput)
+    assert request.ProvisionedThroughput == ProvisionedThroughput(
         ReadCapacityUnits=1, WriteCapacityUnits=2
     )
-    assert request.KeySchema == [requests.KeySchemaElement(AttributeName="pk", KeyType="HASH")]
+    assert request.KeySchema == [KeySchemaElement(AttributeName="pk", KeyType="HASH")]
     assert request.Tags is None
 
 
@@ -109,10 +108,10 @@ def test_what_is_not_a_json_object_has_no_message(operation, request_body):
 
 def test_integers_are_cut_and_clamped():
     request = decode_request("Query", body({**TABLE, "Limit": 7.9}))
-    assert isinstance(request, requests.QueryInput)
+    assert isinstance(request, QueryInput)
     assert request.Limit == 7
     request = decode_request("Query", body({**TABLE, "Limit": 2**70}))
-    assert isinstance(request, requests.QueryInput)
+    assert isinstance(request, QueryInput)
     assert request.Limit == 2**31 - 1
 
 

@@ -7,7 +7,11 @@ from random import Random
 import msgspec
 import pytest
 
-from datamodel.api.requests import CreateTableInput, TimeToLiveSpecification, UpdateTableInput
+from datamodel.api.requests.tables import (
+    CreateTableInput,
+    TimeToLiveSpecification,
+    UpdateTableInput,
+)
 from datamodel.catalog.global_tables.conflicts import CHANGES, CHANGES_MAX
 from datamodel.catalog.global_tables.shared_settings import (
     aligned,

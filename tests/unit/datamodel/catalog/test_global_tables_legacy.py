@@ -6,7 +6,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.global_table_requests import ReplicaUpdate, UpdateGlobalTableSettingsInput
+from datamodel.api.requests.global_tables import ReplicaUpdate, UpdateGlobalTableSettingsInput
 from datamodel.catalog.global_tables.legacy import (
     check_alike,
     check_known,

@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.global_table_requests import AutoScalingSettingsUpdate
+from datamodel.api.requests.global_tables import AutoScalingSettingsUpdate
 from datamodel.catalog.global_tables.replica_scaling import (
     ScalingUpdate,
     TargetSetting,

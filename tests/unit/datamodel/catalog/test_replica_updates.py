@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.requests import ReplicationGroupUpdate, UpdateTableInput
+from datamodel.api.requests.tables import ReplicationGroupUpdate, UpdateTableInput
 from datamodel.catalog.global_tables.replica_descriptions import render_replicas
 from datamodel.catalog.global_tables.replica_updates import (
     LOCAL_REGION,

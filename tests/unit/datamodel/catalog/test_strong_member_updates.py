@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.requests import UpdateTableInput
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.catalog.job_kinds import MAKE_STRONG, Step
 from datamodel.catalog.strong_tables.conversions import conversion_job
 from datamodel.catalog.strong_tables.descriptions import render_members, up_to_date

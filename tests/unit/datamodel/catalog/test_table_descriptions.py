@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.api.requests import Tag
+from datamodel.api.requests.tables import Tag
 from datamodel.catalog.tables.table_descriptions import (
     MS_PER_DAY,
     StreamSetting,

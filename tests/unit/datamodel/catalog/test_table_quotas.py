@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.api.requests import OnDemandThroughput, WarmThroughput
+from datamodel.api.requests.tables import OnDemandThroughput, WarmThroughput
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.table_quotas import (
     check_can_add,

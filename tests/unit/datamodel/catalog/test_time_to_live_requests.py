@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.api.requests import TimeToLiveSpecification
+from datamodel.api.requests.tables import TimeToLiveSpecification
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.tables.table_descriptions import TableDescription, TimeToLive
 from datamodel.catalog.tables.time_to_live_requests import render_time_to_live, update_time_to_live

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from datamodel.api.requests import GetRecordsInput
+from datamodel.api.requests.streams import GetRecordsInput
 from datamodel.catalog.rows import StreamRow
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.feed_messages import FeedPage, FeedRecord

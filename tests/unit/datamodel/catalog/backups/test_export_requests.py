@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.requests import ExportTableToPointInTimeInput
+from datamodel.api.requests.bulk import ExportTableToPointInTimeInput
 from datamodel.catalog.backups.bucket_jobs import newest_first
 from datamodel.catalog.backups.export_requests import check_export, new_export
 from datamodel.catalog.backups.exports import summary_manifest

@@ -5,7 +5,8 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.api.requests import CreateTableInput, RestoreTableFromBackupInput
+from datamodel.api.requests.backups import RestoreTableFromBackupInput
+from datamodel.api.requests.tables import CreateTableInput
 from datamodel.catalog.backups.overrides import table_request
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.tables.table_descriptions import TimeToLive

@@ -6,11 +6,8 @@ import msgspec
 import pytest
 
 from datamodel import errors
-from datamodel.api.requests import (
-    CreateTableInput,
-    ListBackupsInput,
-    PointInTimeRecoverySpecification,
-)
+from datamodel.api.requests.backups import ListBackupsInput, PointInTimeRecoverySpecification
+from datamodel.api.requests.tables import CreateTableInput
 from datamodel.catalog.backups import descriptions, recovery, restores
 from datamodel.catalog.backups.arns import backup_arn, new_id
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, Window
