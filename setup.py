@@ -15,7 +15,18 @@ from setuptools import Command, find_packages, setup
 from setuptools.command.build import build
 
 ROOT = Path(__file__).resolve().parent
-SERVER = ("admin", "cli", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
+SERVER = (
+    "admin",
+    "catalog",
+    "cli",
+    "datamodel",
+    "proto",
+    "raft",
+    "router",
+    "runtime",
+    "services",
+    "storagenode",
+)
 CLIENT = ("dynamodb_pb2.py", "dynamodb_pb2.pyi", "dynamodb_pb2_grpc.py")
 
 

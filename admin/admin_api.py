@@ -51,7 +51,7 @@ from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
 from admin.control.watching.advice.service import Advisor
 from admin.triggers.composition import TriggersFeature
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.signatures.verification import SKEW_S_MAX
 from proto import admin_pb2, admin_pb2_grpc, control_pb2
 from runtime.archive.identity import noted_store

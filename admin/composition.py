@@ -45,8 +45,8 @@ from admin.control.watching.advice.service import Advisor
 from admin.control.watching.composition import WatchingFeature
 from admin.triggers.composition import TriggersFeature
 from admin.triggers.context import TriggerContext, TriggerOptions
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.job_kinds import (
+from catalog.access_rows import AuthMode
+from catalog.job_kinds import (
     CREATE_TABLE,
     DELETE_TABLE,
     IMPORT_TABLE,
@@ -54,9 +54,9 @@ from datamodel.catalog.job_kinds import (
     RESTORE_TABLE,
     JobKind,
 )
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
+from catalog.rows import CATALOG_GROUP
+from catalog.strong_tables.regions import stretch_regions
+from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from proto.wire.features import USES_STRETCH
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.cluster.catalog import READ_TIMEOUT_S, CatalogClient

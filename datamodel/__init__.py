@@ -9,12 +9,6 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     signatures/              AWS Signature Version 4: checking and signing
     policies/                IAM's policy language: who may do what
     files/                   files of items, as exports write and imports read them
-    catalog/                 what a cluster keeps about itself: tables, partitions, jobs, throughput
-    services/                the APIs of other AWS services: KMS, Lambda, auto scaling, alarms, DAX's control API
-    dax/                     the wire protocol of DAX's clients
-    metrics/                 metric series, their summaries, and the keys that contribute most
-    cloudwatch/              CloudWatch's API: its requests, statistics and metric math
-    advice/                  what traffic would cost on AWS, and what an operator should check
     errors.py, limits.py     every failure and every limit, once
     listings.py              how the listings of all services are cut into pages
     stored_times.py          waiting periods that a wrong clock may have begun
@@ -23,4 +17,5 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     compression.py           zstd, on every Python
 
 Read `items/items.py` first, then `items/key_encoding.py`.
+What a cluster keeps about itself is in `catalog/`, and the other AWS services are in `services/`.
 """

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from datamodel.api.shapes import REQUEST_TYPES as DYNAMODB_TYPES
-from datamodel.services.scaling.requests import OPERATIONS, REQUEST_TYPES
 from proto import dynamodb_pb2
+from services.scaling.requests import OPERATIONS, REQUEST_TYPES
 
 ROOT = Path(__file__).resolve().parent.parent
 OUTPUT = ROOT / "docs" / "run" / "api-coverage.md"

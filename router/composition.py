@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from catalog.access_rows import AuthMode
+from catalog.rows import REGIONS, SettingRow
+from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from datamodel.api.wording import WORDINGS
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.rows import REGIONS, SettingRow
-from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from proto.wire.features import USES_STRETCH
 from router.access.permissions.gate import authorise_table
 from router.admission.answer_budget import ANSWER_BYTES_MAX

@@ -20,10 +20,10 @@ from functools import partial
 from math import inf
 from typing import Any, NoReturn, Protocol, TypeAlias, TypeVar
 
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
-from datamodel.catalog.tables.time_to_live_requests import CHANGE_INTERVAL_S
+from catalog.access_rows import AuthMode
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
+from catalog.tables.time_to_live_requests import CHANGE_INTERVAL_S
 from datamodel.errors import (
     ConditionalCheckFailedError,
     DynamoDBError,
@@ -32,7 +32,6 @@ from datamodel.errors import (
     TransactionConflictError,
     error_body,
 )
-from datamodel.metrics.series import Series
 from datamodel.partiql import Exists, Statement
 from datamodel.signatures.claims import (
     loggable_key_id,
@@ -81,6 +80,7 @@ from runtime.process import channels
 from runtime.process.admin_line import AdminLine
 from runtime.settings.listeners import DaxOptions
 from runtime.time_bounds import DEADLINE_S, REQUEST_TIMEOUT_S, WAIT_S_MAX
+from services.metrics.series import Series
 
 log = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
-from datamodel.catalog.throughput.meters import Meter
+from catalog.throughput.meters import Meter
 from runtime.history.tallies import Tally
 from runtime.process.exposition import lazily
 

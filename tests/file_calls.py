@@ -75,7 +75,7 @@ EXCEPTIONS = {
     "storagenode/engines/leveldb_probe.py": ({WRITE, MKDIR}, _SCRATCH),
     "storagenode/engines/leveldb_unmapped.py": ({WRITE, RENAME, MKDIR, GLOB}, _SCRATCH),
     "datamodel/api/generate.py": ({WRITE}, _GENERATOR),
-    "datamodel/cloudwatch/api/generate.py": ({WRITE}, _GENERATOR),
+    "services/cloudwatch/api/generate.py": ({WRITE}, _GENERATOR),
     "proto/generate.py": ({WRITE}, _GENERATOR),
     "proto/generate_client.py": ({WRITE}, _GENERATOR),
     # Listings that decide nothing about data.

@@ -16,6 +16,8 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parent.parent
 FOLDERS = (
     "datamodel",
+    "catalog",
+    "services",
     "proto",
     "runtime",
     "raft",

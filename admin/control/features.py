@@ -11,7 +11,7 @@ from admin.control.nodes import StorageNodes
 from admin.control.peers import Peers
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.job_kinds import JobKind
+from catalog.job_kinds import JobKind
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.stretch import StretchConnection

@@ -13,10 +13,8 @@ from typing import Any, Final, TypeAlias
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 
-from datamodel.catalog.job_kinds import (
-    JobKind,
-)
-from datamodel.catalog.rows import JobRow
+from catalog.job_kinds import JobKind
+from catalog.rows import JobRow
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict
 from runtime.objects.store import StoreError
 

@@ -33,7 +33,7 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
+from catalog.rows import ADMIN_LEASE, SettingRow
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from admin.control.placing.space import space_of
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto import control_pb2
 
 Report: TypeAlias = control_pb2.NodeStatusResponse

@@ -10,7 +10,7 @@ import grpc
 
 from admin.control.node_reports import KnownReplicas, ReportChange
 from admin.control.status_timeouts import StatusTimeouts
-from datamodel.catalog.rows import NodeRow, PartitionRow
+from catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.places import ReplicaAddress
 from runtime.process import channels

@@ -7,11 +7,11 @@ import grpc
 import msgspec
 
 from admin.control.jobs import NotYet
-from datamodel.catalog.global_tables.watching import held_beat
-from datamodel.catalog.migrations.m4_peers import UPGRADE_ADVICE
-from datamodel.catalog.rows import REGIONS, TableRow
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.watching import held_beat
+from catalog.migrations.m4_peers import UPGRADE_ADVICE
+from catalog.rows import REGIONS, TableRow
+from catalog.stored_rows import parse_row
+from catalog.tables.table_descriptions import TableDescription
 from proto import replication_pb2, replication_pb2_grpc
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.copies import APART_REASON, stands_apart

@@ -12,14 +12,7 @@ from typing import Final
 
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
-from datamodel.catalog.rows import (
-    ADMIN_LEASE,
-    JobRow,
-    NodeRow,
-    PartitionRow,
-    SettingRow,
-    TableRow,
-)
+from catalog.rows import ADMIN_LEASE, JobRow, NodeRow, PartitionRow, SettingRow, TableRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import RowChange
 

@@ -14,8 +14,8 @@ from admin.control.features import Feature
 from admin.triggers.context import TriggerContext, all_triggers
 from admin.triggers.reconciler import TriggerReconciler
 from admin.triggers.status import TriggerMetrics, describe_triggers, given_up
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.triggers.rows import (
+from catalog.rows import TableRow
+from catalog.triggers.rows import (
     STREAM_ENDED,
     STREAM_ENDED_WITH_LOSS,
     WAITS,
@@ -24,13 +24,13 @@ from datamodel.catalog.triggers.rows import (
     TriggerState,
     WorkerRow,
 )
-from datamodel.services.triggers.mappings import CALL_FAILED
 from proto import admin_pb2
 from runtime.cluster.catalog import WriteConflict
 from runtime.cluster.catalog_view import RowChange
 from runtime.history.table import HistoryUnavailable
 from runtime.process.relay import TRIGGERS_PATH
 from runtime.triggers.calls import Reply
+from services.triggers.mappings import CALL_FAILED
 
 if TYPE_CHECKING:
     from admin.triggers.worker import Worker

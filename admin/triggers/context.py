@@ -9,9 +9,7 @@ from uuid import UUID
 
 from admin.control.features import AdminContext
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow
-from datamodel.metrics.series import COUNT, Series
-from datamodel.services.triggers.functions import Account
+from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.cluster.catalog_view import CatalogView
@@ -22,6 +20,8 @@ from runtime.settings.general import ADMIN_STREAM_RETENTION
 from runtime.settings.setting import set_by
 from runtime.triggers.roles import ExecutionRoles
 from runtime.triggers.store import TriggerStore
+from services.metrics.series import COUNT, Series
+from services.triggers.functions import Account
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from hashlib import sha256
 from typing import Final
 
 from admin.triggers.context import TriggerContext
-from datamodel.catalog.triggers.rows import WorkerRow
+from catalog.triggers.rows import WorkerRow
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, update
 from runtime.cluster.membership import LEASE_S, MembershipLease
 

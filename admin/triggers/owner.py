@@ -44,7 +44,7 @@ from admin.triggers.functions.functions import Functions
 from admin.triggers.targets.destinations import Destination, open_destination
 from admin.triggers.targets.mapping import MappingTarget
 from admin.triggers.waiting import LONG_WAIT_S, Waiters
-from datamodel.catalog.triggers.rows import (
+from catalog.triggers.rows import (
     WAITS,
     DestinationRow,
     MappingRow,
@@ -54,9 +54,9 @@ from datamodel.catalog.triggers.rows import (
     is_in_force,
     needs_owner,
 )
-from datamodel.services.triggers.mappings import source_arn
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, update
 from runtime.history.table import HistoryUnavailable
+from services.triggers.mappings import source_arn
 
 log = logging.getLogger(__name__)
 

@@ -12,15 +12,15 @@ from typing import Final
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.triggers.context import TriggerContext
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.strong_tables.streams import DESTINATIONS
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow, TriggerState
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
-from datamodel.services.triggers.zip_users import users_among, zip_ids, zip_users
+from catalog.jobs import rules_job
+from catalog.strong_tables.streams import DESTINATIONS
+from catalog.tables.system_tables import TRIGGERS_TABLE
+from catalog.tables.table_descriptions import TableDescription
+from catalog.triggers.rows import DestinationRow, FunctionRow, TriggerState
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
 from runtime.cluster.catalog import insert, remove, update
 from runtime.history.table import HistoryUnavailable
+from services.triggers.zip_users import users_among, zip_ids, zip_users
 
 log = logging.getLogger(__name__)
 

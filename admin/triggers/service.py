@@ -9,8 +9,8 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.functions.code import prepare_code
 from admin.triggers.functions.functions import Functions
 from admin.triggers.targets.failures import FailureReports
-from datamodel.catalog.triggers.rows import FunctionRow
-from datamodel.catalog.triggers.version_rows import VersionRow, qualified_key
+from catalog.triggers.rows import FunctionRow
+from catalog.triggers.version_rows import VersionRow, qualified_key
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.history.table import HistoryUnavailable

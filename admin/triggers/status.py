@@ -8,17 +8,11 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from admin.triggers.context import TriggerContext, all_triggers
-from datamodel.catalog.triggers.rows import (
-    NO_ADMIN,
-    MappingRow,
-    TriggerRow,
-    TriggerState,
-    WorkerRow,
-)
-from datamodel.services.triggers.destinations import destination_status
-from datamodel.services.triggers.mappings import mapping_state
+from catalog.triggers.rows import NO_ADMIN, MappingRow, TriggerRow, TriggerState, WorkerRow
 from proto import admin_pb2
 from runtime.triggers.store import GivenUp
+from services.triggers.destinations import destination_status
+from services.triggers.mappings import mapping_state
 
 GIVEN_UP_SHOWN: Final = 100
 """How many of the newest batches that were given up are listed. A broken function can leave thousands."""

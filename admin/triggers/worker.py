@@ -14,7 +14,7 @@ from admin.triggers.functions.functions import Functions
 from admin.triggers.lease import RENEW_S, WorkerLease, worker_for
 from admin.triggers.owner import Owner
 from admin.triggers.waiting import Waiters
-from datamodel.catalog.triggers.rows import TriggerState, WorkerRow, is_in_force, needs_owner
+from catalog.triggers.rows import TriggerState, WorkerRow, is_in_force, needs_owner
 
 ASSIGN_PAUSE_S_PER_TRIGGER: Final = 0.0005
 """The pause between two rounds of assigning, for each trigger of the cluster.

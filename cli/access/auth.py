@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final, TextIO
 
+from catalog.access_rows import AuthMode
 from cli.access.key_account import describe_keys, fetch_with_keys
 from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
@@ -16,7 +17,6 @@ from cli.local.certificates import close_links
 from cli.local.cluster_file import ClusterFile
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_mode
-from datamodel.catalog.access_rows import AuthMode
 from proto import admin_pb2
 from runtime.settings import access as access_settings
 from runtime.settings import general as settings

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from datamodel.catalog.regions import is_region_name
+from catalog.regions import is_region_name
 from runtime.process.tls.roles import (
     AUTHORITIES_FILE,
     CERTIFICATE_FILE,

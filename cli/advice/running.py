@@ -15,19 +15,19 @@ from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed
-from datamodel.advice import hot_keys
-from datamodel.advice.findings import moment, money
-from datamodel.advice.prices import (
+from datamodel.formatting import duration, size
+from datamodel.plurals import counted
+from proto import admin_pb2
+from runtime.settings.tls import CLUSTER_TLS
+from services.advice import hot_keys
+from services.advice.findings import moment, money
+from services.advice.prices import (
     PRICES_BYTES_MAX,
     BadPrices,
     decode_prices,
     read_prices,
     shipped_text,
 )
-from datamodel.formatting import duration, size
-from datamodel.plurals import counted
-from proto import admin_pb2
-from runtime.settings.tls import CLUSTER_TLS
 
 TIMEOUT_S: Final = 60.0
 PAGES_MAX: Final = 20

@@ -12,6 +12,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, TextIO
 
+from catalog.cluster_backups.wording import some
 from cli.analytics import folders, printing
 from cli.analytics.columns import Layout, choose_layout, places, remarks
 from cli.analytics.failures import AnalysisFailed
@@ -28,7 +29,6 @@ from cli.base.times import check_zone
 from cli.client.choosing import variables_for_exports
 from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
-from datamodel.catalog.cluster_backups.wording import some
 from datamodel.items.items import Item
 from datamodel.plurals import counted
 

@@ -3,12 +3,12 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from catalog.scaling.targets import Place
+from catalog.tables.encryption import INACCESSIBLE
 from cli.applying.record import Record
 from cli.applying.settings import Setting
 from cli.applying.wanted import Destination, Mention, Scaling
 from cli.client.definitions import Members
-from datamodel.catalog.scaling.targets import Place
-from datamodel.catalog.tables.encryption import INACCESSIBLE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from catalog.scaling.targets import NAMESPACE, Place, place_of
+from catalog.tables.encryption import MANAGED_ALIAS
 from cli.applying.live import Live, Options
 from cli.applying.record import Record, UnknownRecord, read_record
 from cli.applying.settings import Setting
@@ -25,8 +27,6 @@ from cli.client.moves import row_if_allowed
 from cli.client.replicator_state import Phase
 from cli.client.tables import describe, list_all, list_tables
 from cli.copying.switching import journal
-from datamodel.catalog.scaling.targets import NAMESPACE, Place, place_of
-from datamodel.catalog.tables.encryption import MANAGED_ALIAS
 
 _CHANGING: Final = ("CREATING", "UPDATING", "DELETING", "ENABLING", "DISABLING")
 _NO_SUCH_KEY: Final = ("NotFoundException", "InvalidArnException")

@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from catalog.tables.table_descriptions import render_table
+from catalog.tables.table_requests import new_table
 from cli.client.definitions import Members
 from datamodel.api.requests.tables import CreateTableInput
 from datamodel.api.shape_checks import check_table_name
 from datamodel.api.shapes import decode_request
-from datamodel.catalog.tables.table_descriptions import render_table
-from datamodel.catalog.tables.table_requests import new_table
 
 
 def check_request(operation: str, request: Members) -> Any:

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from catalog.scaling.targets import Place
 from cli.applying.settings import Setting
 from cli.client.definitions import Members
-from datamodel.catalog.scaling.targets import Place
 
 SUSPENSIONS: Final = (
     "DynamicScalingInSuspended",

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from catalog.cluster_backups.wording import UNREADABLE, some, time_text
 from cli.backups.exit_codes import is_incomplete
 from cli.base.terminal import render_table
-from datamodel.catalog.cluster_backups.wording import UNREADABLE, some, time_text
 from datamodel.plurals import counted
 from proto import admin_pb2
 

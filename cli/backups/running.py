@@ -12,6 +12,7 @@ from typing import Any, Final, TextIO
 
 import grpc
 
+from catalog.cluster_backups.wording import time_text
 from cli.backups.exit_codes import (
     backup_exit_code,
     is_incomplete,
@@ -28,7 +29,6 @@ from cli.backups.listing import (
 from cli.base.terminal import plain
 from cli.base.times import check_zone
 from cli.connecting.connection import AdminTarget, admin_stub
-from datamodel.catalog.cluster_backups.wording import time_text
 from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime.process.channels import LONG_CALLS

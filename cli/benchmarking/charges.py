@@ -15,7 +15,7 @@ from cli.client.aws_hosts import aws_region_of
 from cli.client.endpoints import AWS
 from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES
 from cli.copying.following.plans import GB, GB_OUT, shown_cost
-from datamodel.advice.prices import PriceList
+from services.advice.prices import PriceList
 
 
 def is_aws(place: str) -> bool:

@@ -27,8 +27,8 @@ from cli.benchmarking.workloads import Plan
 from cli.client.choosing import announce_writes, connect
 from cli.client.endpoints import Endpoint
 from cli.local.cluster_file import ClusterFileError
-from datamodel.advice.prices import read_prices, shipped_text
 from runtime.process.key_files import BadKey
+from services.advice.prices import read_prices, shipped_text
 
 EXIT_OF_VERDICT: Final = {HELD: 0, ENDPOINT: 1, GENERATOR: 4}
 EXIT_NOT_RUN: Final = 3

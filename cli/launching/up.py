@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from catalog.regions import have_numbers_of_their_own, is_region_name
 from cli.connecting.flags import add_data_dir
 from cli.local import keys, stretch
 from cli.local.cluster_file import CannotStart
@@ -13,7 +14,6 @@ from cli.local.held_nodes import held_nodes
 from cli.local.key_checks import check_held_encryption, check_master_key_place
 from cli.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
 from cli.local.ports import PORTS_FILE
-from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.process.key_files import BadKey, root_key_of
 from runtime.process.leveldb_binding import MissingBinding, plyvel

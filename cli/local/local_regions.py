@@ -16,6 +16,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final, TextIO
 
+from catalog.stretch import MEMBERS
 from cli.local.certificates import cluster_certificates, has_checked_callers, provide_for_regions
 from cli.local.cluster_file import (
     CLUSTER_FILE,
@@ -37,7 +38,6 @@ from cli.local.log_output import LOG_FILE
 from cli.local.ports import PortBook, remembered_ports
 from cli.local.preflight import check_data_dir, check_further_ports, check_ports
 from cli.local.stretch import reserve_links, store_regions
-from datamodel.catalog.stretch import MEMBERS
 from runtime import durable, system
 from runtime.process.key_files import new_access_key
 from runtime.process.logging_setup import print_whole

@@ -12,12 +12,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from catalog.regions import is_region_name
+from catalog.stretch import MEMBERS
 from cli.local.certificates import CLUSTER_CERTS
 from cli.local.cluster_file import ClusterFileError
 from cli.local.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage_names
 from cli.local.ports import PortBook, remembered_port
-from datamodel.catalog.regions import is_region_name
-from datamodel.catalog.stretch import MEMBERS
 from runtime import durable
 from runtime.settings.addresses import format_address
 from runtime.settings.general import REGION_ENDPOINTS

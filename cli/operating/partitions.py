@@ -7,12 +7,10 @@ from typing import Any, Final, TextIO, TypeVar
 
 import grpc
 
+from catalog.job_kinds import SPLIT
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.operating.status import TIMEOUT_S, fetch_status, owner_name
-from datamodel.catalog.job_kinds import (
-    SPLIT,
-)
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto import admin_pb2
 from runtime.process.channels import LARGE_ANSWERS

@@ -11,11 +11,11 @@ from admin.control.placing.order_names import DECOMMISSION, LEFT
 from admin.control.regions.verdicts import OUT_OF_SERVICE
 from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.status.work_wording import show_work
+from catalog.access_rows import MEANINGS
 from cli.backups.listing import describe_failure, describe_trouble
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.local.cluster_file import DEAD, ClusterFile
-from datamodel.catalog.access_rows import MEANINGS
 from datamodel.plurals import counted
 from proto import admin_pb2
 from raft.group import GENERATION_SHIFT

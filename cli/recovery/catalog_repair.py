@@ -7,11 +7,8 @@ from itertools import count
 from typing import Final
 
 from admin.control.recovery.jobs import recovery_job
-from cli.recovery.plan import Kept, Plan
-from cli.recovery.quarantine import NO_OTHERS, OtherClusters, quarantines
-from cli.recovery.survey import Survey
-from datamodel.catalog.job_kinds import RECOVER_TABLE, REPLACE_REPLICA, SPLIT
-from datamodel.catalog.rows import (
+from catalog.job_kinds import RECOVER_TABLE, REPLACE_REPLICA, SPLIT
+from catalog.rows import (
     CATALOG_GROUP,
     FIRST_LATER_REPLICA_ID,
     FIRST_USER_GROUP,
@@ -24,9 +21,12 @@ from datamodel.catalog.rows import (
     ReplicaRow,
     SettingRow,
 )
-from datamodel.catalog.strong_tables.quarantine import release_job, with_quarantine
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import TriggerState
+from catalog.strong_tables.quarantine import release_job, with_quarantine
+from catalog.tables.table_descriptions import TableDescription
+from catalog.triggers.rows import TriggerState
+from cli.recovery.plan import Kept, Plan
+from cli.recovery.quarantine import NO_OTHERS, OtherClusters, quarantines
+from cli.recovery.survey import Survey
 from datamodel.items.key_encoding import index_of_key
 from runtime.cluster.catalog import RowWrite, insert, remove, update
 from runtime.cluster.catalog_view import CatalogView

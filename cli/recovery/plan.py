@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from admin.control.tables.partition_owners import PartitionOwners
+from catalog.job_kinds import DELETE_TABLE
+from catalog.rows import CATALOG_GROUP, PartitionRow
 from cli.recovery.survey import CannotRecover, Copy, Survey
-from datamodel.catalog.job_kinds import DELETE_TABLE
-from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
 from datamodel.items.key_encoding import index_of_key
 from runtime.cluster.catalog_view import CatalogView
 

@@ -22,11 +22,11 @@ Invariants:
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from catalog.rows import CATALOG_GROUP, TableRow
 from cli.recovery.catalog_repair import catalog_writes, quarantined_rows, table_writes
 from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.quarantine import NO_OTHERS, OtherClusters
 from cli.recovery.survey import CannotRecover, Disks, Survey, gathered
-from datamodel.catalog.rows import CATALOG_GROUP, TableRow
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, WriteConflict
 from runtime.cluster.table_rules import table_rules

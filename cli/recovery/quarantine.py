@@ -1,6 +1,6 @@
 """Decides which tables `quorate recover` puts into quarantine. Pure.
 
-`datamodel.catalog.strong_tables.quarantine` says what that is.
+`catalog.strong_tables.quarantine` says what that is.
 """
 
 from collections.abc import Collection, Iterator
@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from admin.control.placing.failure_domains import voting_regions
+from catalog.stretch import MEMBERS, Quarantine
+from catalog.strong_tables.quarantine import awaited, confirmers
+from catalog.strong_tables.regions import HAS_STRETCH, STRETCH, stretch_regions
+from catalog.tables.system_tables import TOKENS_TABLE, users_tables
+from catalog.tables.table_descriptions import TableDescription
 from cli.recovery.plan import Plan
 from cli.recovery.survey import CannotRecover, Survey
-from datamodel.catalog.stretch import MEMBERS, Quarantine
-from datamodel.catalog.strong_tables.quarantine import awaited, confirmers
-from datamodel.catalog.strong_tables.regions import HAS_STRETCH, STRETCH, stretch_regions
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE, users_tables
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import index_of_key
 from proto.wire.features import USES_STRETCH
 from runtime.cluster.catalog_view import CatalogView

@@ -10,8 +10,8 @@ from typing import Any, Final
 import grpc
 import msgspec
 
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.stored_rows import row_key
+from catalog.rows import CATALOG_GROUP
+from catalog.stored_rows import row_key
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.features import TIMED_SHARD_IDS
 from proto.wire.link import Link

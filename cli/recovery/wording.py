@@ -4,14 +4,14 @@ from collections.abc import Iterator
 from typing import Final
 
 from admin.control.tables.partition_owners import PartitionOwners
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.rows import CATALOG_GROUP, PartitionRow
+from catalog.strong_tables.regions import stretch_regions
+from catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
+from catalog.triggers.rows import DestinationRow, MappingRow
 from cli.recovery.plan import Plan
 from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
 from cli.recovery.survey import Survey
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
-from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.formatting import iso_time_ms
 from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
 from datamodel.items.shown_keys import shown_key

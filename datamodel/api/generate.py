@@ -29,8 +29,9 @@ from datamodel.api.operations import (
 from datamodel.api.shape_rules import enforced_shapes
 
 _HERE = Path(__file__).parent
+_SERVICES = _HERE.parents[1] / "services"
 MODEL_PATH = _HERE / "service_model.json"
-SCALING_MODEL_PATH = _HERE.parent / "services" / "scaling" / "service_model.json"
+SCALING_MODEL_PATH = _SERVICES / "scaling" / "service_model.json"
 
 # Constraints of a shape that the service enforces; everything else in the model is for SDKs.
 _SHAPE_KEYS = ("type", "required", "enum", "min", "max", "pattern", "exception", "fault")
@@ -328,8 +329,8 @@ def input_model_texts() -> dict[Path, str]:
     paths = {
         f"{api.name}/{api.protocol.version}": _HERE / f"{api.name}_model.json" for api in (IAM, STS)
     }
-    paths["kms/2014-11-01"] = _HERE.parent / "services" / "kms" / "service_model.json"
-    paths["lambda/2015-03-31"] = _HERE.parent / "services" / "triggers" / "service_model.json"
+    paths["kms/2014-11-01"] = _SERVICES / "kms" / "service_model.json"
+    paths["lambda/2015-03-31"] = _SERVICES / "triggers" / "service_model.json"
     texts = {}
     for service, path in paths.items():
         source = described(service)

@@ -1,7 +1,7 @@
 """The table of operations, one row each. All sets of operations are derived from it.
 
 Rows say what the service model does not. Types of requests are generated from that model, by the same names
-(`shapes.REQUEST_TYPES`; `datamodel.services.scaling.requests` has those of auto scaling). What a router does is in
+(`shapes.REQUEST_TYPES`; `services.scaling.requests` has those of auto scaling). What a router does is in
 the handler that `router.operations.handlers` lists for it. A new operation begins with its row: from that
 follow its request, its gRPC method and its place in the docs.
 """

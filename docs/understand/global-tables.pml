@@ -67,7 +67,7 @@
 #define REPLICAS 3         /* at the start */
 #endif
 
-/* `State`, `Event` and `TRANSITIONS` of datamodel/catalog/global_tables/members.py. A test compares them. */
+/* `State`, `Event` and `TRANSITIONS` of catalog/global_tables/members.py. A test compares them. */
 #define FILLING 1
 #define ACTIVE  2
 #define STALE   3

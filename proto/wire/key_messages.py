@@ -5,7 +5,7 @@ They are the msgpack bodies of `StorageKeys.SetKeys` (`proto/control.proto`). A 
 
 from dataclasses import dataclass, field
 
-from datamodel.catalog.kms.encryption_rows import DiskState, TableKey
+from catalog.kms.encryption_rows import DiskState, TableKey
 
 
 @dataclass(frozen=True, slots=True)

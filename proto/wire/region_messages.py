@@ -9,7 +9,7 @@ import msgspec
 
 Version: TypeAlias = tuple[int, int]
 """The version of an item or its deletion: the write's time stamp (microseconds of the hybrid logical clock), and
-the number of the region where it was made (`datamodel.catalog.regions`). The higher one wins.
+the number of the region where it was made (`catalog.regions`). The higher one wins.
 """
 
 COPY_DONE: Final = b"\xff"
@@ -29,7 +29,7 @@ class PeerRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     Attributes:
         region: Name of its region.
-        replica_id: See `Member` in `datamodel.catalog.global_tables.members`.
+        replica_id: See `Member` in `catalog.global_tables.members`.
         is_source: Whether the partition pulls from it.
     """
 
@@ -39,7 +39,7 @@ class PeerRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 
 class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
-    """What a partition must know to take part in repairs (`datamodel.catalog.global_tables.repairs`).
+    """What a partition must know to take part in repairs (`catalog.global_tables.repairs`).
 
     Attributes:
         replica_id: The id of this region's replica.
@@ -167,7 +167,7 @@ class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         region: Number of this region.
         peers: Names of the regions that have the other replicas. There may be none.
         let_go: Unused; it keeps its place in stored rules.
-        repair: None until the table is migrated (`datamodel.catalog.migrations`).
+        repair: None until the table is migrated (`catalog.migrations`).
     """
 
     region: int

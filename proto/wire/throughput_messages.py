@@ -1,12 +1,12 @@
 """How routers and the leader of the catalog share tables' throughput: what they say over a framed link.
 
-Parts of `proto.wire.messages`, whose rules hold here. What it means is in `datamodel.catalog.throughput`.
+Parts of `proto.wire.messages`, whose rules hold here. What it means is in `catalog.throughput`.
 """
 
 import msgspec
 
-from datamodel.catalog.throughput.ledger import Usage
-from datamodel.catalog.throughput.meters import Portion, Use
+from catalog.throughput.ledger import Usage
+from catalog.throughput.meters import Portion, Use
 
 
 class TellUse(msgspec.Struct, array_like=True, tag=20, gc=False, frozen=True):

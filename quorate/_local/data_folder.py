@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.regions import is_region_name
+from catalog.regions import is_region_name
 from quorate._local.flags import NAME
 from runtime import durable, system
 from runtime.settings.backups import BACKUPS_FOLDER

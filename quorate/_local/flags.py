@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from catalog.regions import is_region_name
 from cli.base.consent import add_consent
 from cli.launching.up import add_endpoint_flags, why_not_in_regions
 from cli.local.cluster_file import ClusterFileError
 from cli.local.local_cluster import STRETCH
 from cli.local.stretch import choose_regions
 from cli.seeding.parser import KINDS, add_parameter_flag
-from datamodel.catalog.regions import is_region_name
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.settings import access as access_settings
 from runtime.settings import audit as audit_settings

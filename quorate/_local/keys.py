@@ -4,8 +4,8 @@ import argparse
 import sys
 from collections.abc import Callable
 
+from catalog.access_rows import AuthMode
 from cli.local import keys
-from datamodel.catalog.access_rows import AuthMode
 from runtime import durable
 from runtime.process.key_files import (
     announcement,

@@ -16,10 +16,10 @@ import router.main
 import storagenode.main
 from admin.composition import Admin
 from admin.control.diagnosis.slow_requests import Reports
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.job_kinds import DELETE_TABLE, REPLICATE
-from datamodel.catalog.rows import CATALOG_GROUP, JobRow
+from catalog.access_rows import AuthMode
+from catalog.global_tables.locked_replicas import lock_in
+from catalog.job_kinds import DELETE_TABLE, REPLICATE
+from catalog.rows import CATALOG_GROUP, JobRow
 from quorate._local.flags import NAME, flags_of, region_address
 from quorate._local.lenient import dispatch_leniently
 from quorate._local.memory_disk import memory_disk

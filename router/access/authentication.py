@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.identities.console_sessions import ConsoleSession, console_session
+from catalog.access_rows import AuthMode
+from catalog.identities.console_sessions import ConsoleSession, console_session
 from datamodel.errors import (
     DynamoDBError,
     ExpiredTokenError,

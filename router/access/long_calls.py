@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from router.access.authentication import admit
 from router.context import RequestContext, Services

@@ -4,7 +4,7 @@ A table never enters the copy of the catalog before the policy that it was creat
 So look the table up first, and ask for its policy afterwards.
 """
 
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.policies.documents import Policy
 from runtime.cluster.catalog_view import CatalogView
 

@@ -2,16 +2,16 @@
 
 A handler compares two numbers of a meter (`used < stop`) and calls this module only when nothing is left, or the
 meter has been idle for a while. What the request consumed is added to the meter when its answer arrives. No
-request waits for the ledger: see `datamodel.catalog.throughput`.
+request waits for the ledger: see `catalog.throughput`.
 """
 
 from collections.abc import Callable, Iterable
 from math import ceil
 from typing import Final, Protocol
 
-from datamodel.catalog.tables.table_descriptions import table_arn
-from datamodel.catalog.throughput.meters import ASK_AGAIN_S, REPORT_S, SOON_S, Meter, Meters
-from datamodel.catalog.throughput.refusals import (
+from catalog.tables.table_descriptions import table_arn
+from catalog.throughput.meters import ASK_AGAIN_S, REPORT_S, SOON_S, Meter, Meters
+from catalog.throughput.refusals import (
     INDEX_CAPACITY_EXCEEDED,
     INDEX_WRITES_EXCEEDED,
     REASONS,

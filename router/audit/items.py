@@ -9,9 +9,9 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.operations import BY_NAME, Access
 from datamodel.api.requests.items import QueryInput
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError
 from datamodel.items.key_encoding import KeySchema
 from datamodel.partiql import Delete, Exists, Insert, Select, Update, plan_keys, split_key

@@ -7,10 +7,10 @@ from xml.etree.ElementTree import Element, fromstring
 
 import msgspec
 
+from catalog.access_rows import AuthMode
+from catalog.tables.table_descriptions import table_arn
 from datamodel.api.operations import BY_NAME, Access
 from datamodel.api.table_names import TABLE_ARN
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.errors import AccessDeniedError, DynamoDBError
 from datamodel.protocols.errors import status_and_code
 from router.access.long_calls import LongCall

@@ -20,11 +20,11 @@ from datamodel.errors import (
 )
 from datamodel.items.global_indexes import index_entry_key
 from datamodel.items.items import ReadOnlyItem
-from datamodel.metrics.series import BYTES, CLUSTER, DYNAMODB, Series
 from proto.wire.messages import ActionResult
 from router.metrics import OperationMetrics
 from router.routing.partition_map import TableEntry
 from runtime.history.tallies import Figure, Involved, Tally
+from services.metrics.series import BYTES, CLUSTER, DYNAMODB, Series
 
 WRITE_WEIGHT: Final = 3
 """Read units that a write unit counts for in Contributor Insights."""

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from datamodel.catalog.insight_rows import PKC, PKT, SKC, SKT, InsightRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.insight_rows import PKC, PKT, SKC, SKT, InsightRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE
 from datamodel.items.shown_keys import key_attributes
 from runtime.history.contributors import Keys, RuleMinute

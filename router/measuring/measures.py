@@ -9,8 +9,13 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from datamodel.catalog.insight_rows import InsightRow, insight_row_name
-from datamodel.metrics.series import (
+from catalog.insight_rows import InsightRow, insight_row_name
+from router.measuring.keys import Rules, TakenKeys
+from router.routing.partition_map import PartitionMap, TableEntry
+from runtime.cluster.catalog import CatalogClient
+from runtime.history.history import History
+from runtime.history.tallies import Figure, Tally, latency_of
+from services.metrics.series import (
     CLUSTER,
     CONSUMED_READS,
     CONSUMED_WRITES,
@@ -23,12 +28,7 @@ from datamodel.metrics.series import (
     minute_of,
     series_of,
 )
-from datamodel.metrics.summaries import Summary
-from router.measuring.keys import Rules, TakenKeys
-from router.routing.partition_map import PartitionMap, TableEntry
-from runtime.cluster.catalog import CatalogClient
-from runtime.history.history import History
-from runtime.history.tallies import Figure, Tally, latency_of
+from services.metrics.summaries import Summary
 
 log = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from catalog.tables.table_descriptions import table_name_of
 from datamodel.api.requests.statements import ExecuteTransactionInput, ParameterizedStatement
-from datamodel.catalog.tables.table_descriptions import table_name_of
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
 from datamodel.items.attribute_values import AttributeValue, value_size
 from datamodel.items.items import decode_item, encode_item

@@ -3,16 +3,16 @@
 from dataclasses import replace
 from typing import Final
 
+from catalog.kms.rows import KmsKey
+from catalog.tables.encryption import BUILT_IN, Encryption, KeyName, requested_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.tables import SSESpecification
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.tables.encryption import BUILT_IN, Encryption, KeyName, requested_key
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ServiceUnavailableError
-from datamodel.services.kms.policies import key_policy
 from router.access.authorisation import PermissionDenied, authorise, check_permission
 from router.context import Call
 from runtime.encryption.key_permissions import enforce_from_first_key
 from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
+from services.kms.policies import key_policy
 
 ACTIONS: Final = ("CreateGrant", "DescribeKey", "Decrypt")
 

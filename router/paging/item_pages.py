@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.errors import ServiceUnavailableError
 from datamodel.items.items import decode_item, encode_item
 from datamodel.limits import ITEM_SIZE_BYTES_MAX, PAGE_SIZE_BYTES_MAX

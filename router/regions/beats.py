@@ -1,19 +1,12 @@
-"""Stores the heartbeats of another region (`datamodel.catalog.global_tables.watching`)."""
+"""Stores the heartbeats of another region (`catalog.global_tables.watching`)."""
 
 import logging
 from typing import Final
 
-from datamodel.catalog.global_tables.shared_settings import settings_digest
-from datamodel.catalog.global_tables.watching import (
-    WATCHED,
-    Watch,
-    Watched,
-    after_beat,
-    next_row,
-    state_of,
-)
-from datamodel.catalog.migrations.m3_stale_copies import sweep_order
-from datamodel.catalog.rows import SettingRow, TableRow
+from catalog.global_tables.shared_settings import settings_digest
+from catalog.global_tables.watching import WATCHED, Watch, Watched, after_beat, next_row, state_of
+from catalog.migrations.m3_stale_copies import sweep_order
+from catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 

@@ -9,15 +9,15 @@ from dataclasses import replace
 
 import msgspec
 
-from datamodel.catalog.global_tables.ended_replicas import (
+from catalog.global_tables.ended_replicas import (
     ENDED,
     ended_record,
     ends_later_replica,
     recorded_members,
 )
-from datamodel.catalog.global_tables.legacy import can_join
-from datamodel.catalog.global_tables.members import Event, Member, State, members_of
-from datamodel.catalog.global_tables.membership import (
+from catalog.global_tables.legacy import can_join
+from catalog.global_tables.members import Event, Member, State, members_of
+from catalog.global_tables.membership import (
     first_replication,
     heard,
     is_outsider,
@@ -25,14 +25,14 @@ from datamodel.catalog.global_tables.membership import (
     replication_of,
     with_their_settings,
 )
-from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.global_tables.replica_scaling import targets_to_set
-from datamodel.catalog.global_tables.replica_updates import replica_of
-from datamodel.catalog.jobs import replication_job, sharing_job
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.repairs import horizon_us
+from catalog.global_tables.replica_scaling import targets_to_set
+from catalog.global_tables.replica_updates import replica_of
+from catalog.jobs import replication_job, sharing_job
+from catalog.regions import Replication
+from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.stored_rows import parse_row
+from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, ExchangeResponse
 from router.context import Call, Services
 from router.operations.global_tables.replicas import set_targets

@@ -5,7 +5,7 @@ A storage node reads only one short page at a time. Joining them here saves roun
 
 from typing import Final, Protocol
 
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import PullRequest, PullResponse
 from proto.wire.messages import Answer, Refused
 from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage

@@ -10,12 +10,12 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.watching import why_refused
-from datamodel.catalog.migrations.m4_peers import UPGRADE_ADVICE
-from datamodel.catalog.regions import Replication, is_region_name
-from datamodel.catalog.rows import REGIONS
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.watching import why_refused
+from catalog.migrations.m4_peers import UPGRADE_ADVICE
+from catalog.regions import Replication, is_region_name
+from catalog.rows import REGIONS
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, MissingAuthenticationTokenError
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import table_range

@@ -4,8 +4,8 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.stored_rows import row_item
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.stored_rows import row_item
 from datamodel.errors import AccessDeniedError, ValidationError
 from proto.replication_pb2 import (
     DescribeTableRequest,

@@ -7,7 +7,7 @@ is kept by such a number therefore belongs into `Cluster`.
 from dataclasses import dataclass, field
 from typing import Final
 
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from router.routing.index_freshness import IndexFreshness
 from router.routing.joint_routes import JointRoutes
 from router.routing.table_sizes import TableSize, TableSizes, all_partitions

@@ -1,16 +1,16 @@
 """Which cluster has a table's items, by what the region's catalog and the stretch cluster's say of it.
 
 The two copies change independently, so either may be behind. A wrong answer is safe, because a partition that
-must no longer, or not yet, serve a table refuses (`datamodel.catalog.stretch`).
+must no longer, or not yet, serve a table refuses (`catalog.stretch`).
 """
 
 from typing import NamedTuple
 
-from datamodel.catalog.strong_tables.quarantine import check_is_confirmed
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.strong_tables.set_back import has_region_gone_back
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.strong_tables.quarantine import check_is_confirmed
+from catalog.strong_tables.regions import stretch_regions
+from catalog.strong_tables.set_back import has_region_gone_back
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from router.routing.clusters import Cluster
 from runtime.cluster.copies import APART_REASON, stands_apart

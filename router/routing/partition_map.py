@@ -22,12 +22,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
-from datamodel.catalog.rows import PartitionRow, SettingRow
-from datamodel.catalog.strong_tables.regions import STRETCH
-from datamodel.catalog.strong_tables.settings import with_shared_settings
-from datamodel.catalog.tables.system_tables import is_system
-from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
-from datamodel.catalog.throughput.allowances import allowances
+from catalog.rows import PartitionRow, SettingRow
+from catalog.strong_tables.regions import STRETCH
+from catalog.strong_tables.settings import with_shared_settings
+from catalog.tables.system_tables import is_system
+from catalog.tables.table_descriptions import Provisioned, TableDescription
+from catalog.throughput.allowances import allowances
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from datamodel.expressions import check_scalar_keys
 from datamodel.items.attribute_values import AttributeValue

@@ -10,8 +10,8 @@ from itertools import zip_longest
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from proto.wire.messages import Stats, StatsReply
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient

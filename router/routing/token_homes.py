@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from datamodel.catalog.tables.system_tables import TOKENS_SCHEMA, TOKENS_TABLE, tokens_table
+from catalog.tables.system_tables import TOKENS_SCHEMA, TOKENS_TABLE, tokens_table
 from datamodel.items.key_encoding import encode_key
 from proto.wire.messages import CHECK, Action
 from proto.wire.transaction_messages import AT_HOME

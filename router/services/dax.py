@@ -4,19 +4,19 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.dax.rows import (
+from catalog.dax.rows import (
     CONFIGURATION,
     SERVICE_PRINCIPAL,
     AttributeListRow,
     DaxConfiguration,
     cluster_arn,
 )
-from datamodel.services.dax.control import OPERATIONS, Control, Members, Site
-from datamodel.services.dax.requests import Request, decode_request
 from router.access.authorisation import require
 from router.services.serving import Implementation, ServiceCall
 from router.tables.management import change_catalog, left_s, now_ms
 from runtime.cluster.catalog import WritePlan, insert, remove, update
+from services.dax.control import OPERATIONS, Control, Members, Site
+from services.dax.requests import Request, decode_request
 
 REMOVED_TOGETHER: Final = 100
 

@@ -11,10 +11,10 @@ from typing import Final
 
 from datamodel.api import identity_requests, lambda_routes
 from datamodel.api.operations import SCALING_PREFIX, STREAM_OPERATIONS
-from datamodel.cloudwatch import names as cloudwatch
 from datamodel.protocols.aws_json import JSON_1_0, JSON_1_1, AwsJson
 from datamodel.protocols.base import WireProtocol
 from datamodel.protocols.query import Query
+from services.cloudwatch import names as cloudwatch
 
 
 @dataclass(frozen=True)

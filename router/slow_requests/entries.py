@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.tables.system_tables import TOKENS_TABLE
 from router.audit.items import table_name_in
 from router.context import Caller
 from runtime.cluster.catalog_view import CatalogView

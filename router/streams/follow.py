@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from datamodel.catalog.rows import StreamRow
+from catalog.rows import StreamRow
 from datamodel.errors import (
     DynamoDBError,
     ResourceNotFoundError,

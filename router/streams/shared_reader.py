@@ -15,7 +15,7 @@ from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, TypeVar
 
-from datamodel.catalog.rows import StreamRow
+from catalog.rows import StreamRow
 from datamodel.items.key_encoding import key_bytes
 from proto.wire.feed_messages import FeedPage
 from router.context import Services

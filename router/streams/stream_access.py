@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from catalog.row_kinds import Row
+from catalog.rows import TIMED_SHARD_IDS, SettingRow, StreamRow, stream_key
 from datamodel.api.stream_arns import parse_stream_arn
-from datamodel.catalog.row_kinds import Row
-from datamodel.catalog.rows import TIMED_SHARD_IDS, SettingRow, StreamRow, stream_key
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,

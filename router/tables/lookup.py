@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from catalog.tables.encryption import check_is_accessible
+from catalog.tables.system_tables import check_is_users
+from catalog.tables.table_descriptions import TableDescription, table_name_of
 from datamodel.api.shape_rules import TABLE_NAME_LENGTH_MIN
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.system_tables import check_is_users
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_name_of
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from router.context import Call, Caller, RequestContext, Services
 from router.measuring.events import involve

@@ -7,20 +7,20 @@ from uuid import UUID
 
 import msgspec
 
-from datamodel.api.requests.tables import CreateTableInput, UpdateTableInput
-from datamodel.catalog.global_tables.replica_descriptions import render_replicas
-from datamodel.catalog.jobs import ending_stream, new_stream, sharing_prefix
-from datamodel.catalog.row_kinds import RowT
-from datamodel.catalog.rows import stream_key
-from datamodel.catalog.strong_tables.descriptions import render_members
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import (
+from catalog.global_tables.replica_descriptions import render_replicas
+from catalog.jobs import ending_stream, new_stream, sharing_prefix
+from catalog.row_kinds import RowT
+from catalog.rows import stream_key
+from catalog.strong_tables.descriptions import render_members
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import (
     TableDescription,
     is_elsewhere,
     render_table,
     table_name_of,
 )
-from datamodel.catalog.tables.table_requests import new_table
+from catalog.tables.table_requests import new_table
+from datamodel.api.requests.tables import CreateTableInput, UpdateTableInput
 from datamodel.errors import (
     AccessDeniedError,
     InternalServerError,

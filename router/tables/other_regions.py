@@ -7,11 +7,11 @@ from typing import Any
 import grpc
 import msgspec
 
-from datamodel.catalog.rows import REGIONS
-from datamodel.catalog.scaling.targets import ScalableTarget
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.encryption import KeyName
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import REGIONS
+from catalog.scaling.targets import ScalableTarget
+from catalog.stored_rows import parse_row
+from catalog.tables.encryption import KeyName
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
 from proto import replication_pb2, replication_pb2_grpc
 from router.context import Call, Services

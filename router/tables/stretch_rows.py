@@ -6,22 +6,22 @@ The caller has been authorised for this region's row, from which every function 
 from collections.abc import Callable
 from contextlib import suppress
 
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.strong_tables.descriptions import up_to_date
-from datamodel.catalog.strong_tables.quarantine import check_has_copy, check_is_confirmed
-from datamodel.catalog.strong_tables.refusals import (
+from catalog.jobs import change_jobs
+from catalog.strong_tables.descriptions import up_to_date
+from catalog.strong_tables.quarantine import check_has_copy, check_is_confirmed
+from catalog.strong_tables.refusals import (
     check_is_not_converting,
     no_stretch_cluster,
     no_stretch_row,
 )
-from datamodel.catalog.strong_tables.settings import (
+from catalog.strong_tables.settings import (
     belong_together,
     with_client_change,
     with_own_throughput,
     with_shared_settings,
 )
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.table_updates import check_is_there
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_updates import check_is_there
 from router.context import Call
 from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_namesake, fetch_table

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.strong_tables.refusals import not_supported
+from catalog.strong_tables.refusals import not_supported
 from datamodel.errors import DynamoDBError, ServiceUnavailableError, ValidationError
 from router.context import Call, Services
 from router.routing.clusters import Cluster

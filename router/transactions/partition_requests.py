@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.tables.system_tables import TOKENS_TABLE
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, WrongPartition
 from router.context import Services

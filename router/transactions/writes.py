@@ -7,8 +7,8 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, Final
 
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.table_descriptions import table_name_of
+from catalog.tables.encryption import check_is_accessible
+from catalog.tables.table_descriptions import table_name_of
 from datamodel.errors import (
     DuplicateItemError,
     DynamoDBError,

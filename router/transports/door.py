@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import json
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from router.transports.http_exchange import Exchange
 from router.transports.responses import JSON
 from router.transports.screening import Screen

@@ -7,7 +7,7 @@ words, counts and records that as usual. Nothing is admitted here.
 import asyncio
 from collections.abc import Callable
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.context import AccessControl, RequestContext
 from router.services.table import DYNAMODB, service_of

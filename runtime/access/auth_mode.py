@@ -5,7 +5,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from datamodel.catalog.access_rows import CLUSTER, MEANINGS, AuthMode, AuthModeRow
+from catalog.access_rows import CLUSTER, MEANINGS, AuthMode, AuthModeRow
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict, insert, update
 
 log = logging.getLogger(__name__)

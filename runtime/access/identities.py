@@ -13,11 +13,11 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from datamodel.catalog.identities.console_sessions import ConsoleSession, console_session, has_ended
-from datamodel.catalog.identities.directory import Directory, Draft
-from datamodel.catalog.identities.ids import SESSION_KEY_PREFIX, RandomBytes
-from datamodel.catalog.identities.permissions import user_principal
-from datamodel.catalog.identities.rows import (
+from catalog.identities.console_sessions import ConsoleSession, console_session, has_ended
+from catalog.identities.directory import Directory, Draft
+from catalog.identities.ids import SESSION_KEY_PREFIX, RandomBytes
+from catalog.identities.permissions import user_principal
+from catalog.identities.rows import (
     ROOT_ID,
     AccessKey,
     IdentityRow,
@@ -27,7 +27,7 @@ from datamodel.catalog.identities.rows import (
     User,
     secret_context,
 )
-from datamodel.catalog.identities.sessions import Session, session_principal
+from catalog.identities.sessions import Session, session_principal
 from datamodel.errors import ExpiredTokenError, ServiceUnavailableError, UnrecognizedClientError
 from datamodel.policies.principals import Principal, root_principal
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked, SecretCipher

@@ -6,8 +6,8 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from datamodel.catalog.identities.directory import Draft
-from datamodel.catalog.identities.rows import AccessKey, KeyUse
+from catalog.identities.directory import Draft
+from catalog.identities.rows import AccessKey, KeyUse
 from datamodel.stored_times import is_recent
 from runtime.access.identities import Identities
 from runtime.cluster.catalog import CatalogUnavailable

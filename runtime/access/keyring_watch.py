@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.access_rows import KeyringRow
+from catalog.access_rows import KeyringRow
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict, update
 

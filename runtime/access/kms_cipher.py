@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 from uuid import UUID
 
-from datamodel.catalog.kms.rows import KeyMaterial, KmsKey, RotationType
+from catalog.kms.rows import KeyMaterial, KmsKey, RotationType
 from runtime.access.secret_cipher import (
     KEY_SIZE,
     SALT_SIZE,

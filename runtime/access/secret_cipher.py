@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
+from catalog.access_rows import CLUSTER, KeyringRow
 from runtime.cluster.catalog import CatalogClient, RowWrite, WritePlan, insert, unchanged
 
 KEY_SIZE: Final = 32

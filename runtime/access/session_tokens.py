@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.identities.sessions import Session
+from catalog.identities.sessions import Session
 from runtime.access.secret_cipher import DecryptionError, SecretCipher
 
 TOKEN_BYTES_MAX: Final = 4096

@@ -25,7 +25,7 @@ from typing import Final, NamedTuple, Self, TypeAlias, TypeVar
 
 import msgspec
 
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Window
+from catalog.backups.rows import ArchiveRow, BackupRow, Window
 from datamodel.compression import zstd
 from proto.wire.archive_messages import Archived, Watermark
 

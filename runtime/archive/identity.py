@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import Final
 
-from datamodel.catalog.rows import BACKUP_STORE, SettingRow
+from catalog.rows import BACKUP_STORE, SettingRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.markers import GuardedStore, Sightings, WrongStore

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from datamodel.catalog.backups.rows import Window
+from catalog.backups.rows import Window
 from runtime.archive.formats import Progress
 
 PROGRESS_AGE_US_MAX: Final = 3_600_000_000

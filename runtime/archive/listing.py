@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeAlias, TypeVar
 
-from datamodel.catalog.backups.rows import Window
+from catalog.backups.rows import Window
 from runtime.archive.formats import (
     BackupManifest,
     Base,

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import Final
 
-from datamodel.catalog.backups.times import end_of_millisecond_us
-from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.times import end_of_millisecond_us
+from catalog.strong_tables.quarantine import why_unconfirmed
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
 from proto.wire.archive_messages import ArchiveReport, AskArchive, Watermark
 from runtime.cluster.catalog_view import CatalogView

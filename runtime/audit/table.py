@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema, encode_key
 from proto.wire.messages import PUT, Action, Page, Query, Write, Written

@@ -5,7 +5,7 @@ serving as it was, and following resumes by itself. A caller that cannot tolerat
 itself.
 
 Used by routers and by the control plane. Writes are atomic over all their rows and carry conditions, so that
-two writers never overwrite each other (`datamodel.catalog.rows`).
+two writers never overwrite each other (`catalog.rows`).
 """
 
 import asyncio
@@ -18,12 +18,9 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.row_kinds import (
-    Row,
-    RowT,
-)
-from datamodel.catalog.rows import (
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.row_kinds import Row, RowT
+from catalog.rows import (
     ABSENT,
     CATALOG_GROUP,
     CATALOG_SCHEMA,
@@ -39,7 +36,7 @@ from datamodel.catalog.rows import (
     partitions_range,
     unchanged_values,
 )
-from datamodel.catalog.stored_rows import key_item, named_key, named_range, row_item, row_key
+from catalog.stored_rows import key_item, named_key, named_range, row_item, row_key
 from datamodel.errors import error_for_code
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import encode_key

@@ -3,9 +3,9 @@
 import logging
 from collections.abc import Iterable
 
-from datamodel.catalog.row_kinds import Row, StoredItem
-from datamodel.catalog.rows import BadRow, NewerRow
-from datamodel.catalog.stored_rows import parse_row, stand_in_for
+from catalog.row_kinds import Row, StoredItem
+from catalog.rows import BadRow, NewerRow
+from catalog.stored_rows import parse_row, stand_in_for
 
 log = logging.getLogger("runtime.cluster.catalog")
 

@@ -14,19 +14,11 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Any, Final
 
-from datamodel.catalog.row_kinds import Row, RowT
-from datamodel.catalog.rows import (
-    JobRow,
-    NodeRow,
-    PartitionRow,
-    ReplicaRow,
-    SettingRow,
-    StreamRow,
-    TableRow,
-)
-from datamodel.catalog.scaling.rows import ScalingRow
-from datamodel.catalog.stored_rows import kind_of, row_key
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.row_kinds import Row, RowT
+from catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, SettingRow, StreamRow, TableRow
+from catalog.scaling.rows import ScalingRow
+from catalog.stored_rows import kind_of, row_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
 from proto.wire.places import Child, ReplicaAddress
 

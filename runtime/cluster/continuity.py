@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.feed_messages import DescribeFeed, FeedDescription, FeedPage, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import Message

@@ -3,7 +3,7 @@
 import enum
 from typing import NamedTuple
 
-from datamodel.catalog.rows import RECOVERY_SHIFT
+from catalog.rows import RECOVERY_SHIFT
 from proto.wire.feed_messages import FeedPage
 from proto.wire.messages import Hello
 

@@ -7,7 +7,7 @@ it is one, so every process knows it from its first link.
 import hashlib
 from typing import Final
 
-from datamodel.catalog.global_tables.watching import TAKEN_OVER, Settings
+from catalog.global_tables.watching import TAKEN_OVER, Settings
 
 APART_REASON: Final = "this cluster is a copy, and has not taken over (`quorate regions take-over`)"
 _PREFIX: Final = "copy-"

@@ -10,11 +10,11 @@ gives the same answer without a look-up. `tests/local/encryption/locked_tables/`
 
 from typing import Final
 
-from datamodel.catalog import job_kinds
-from datamodel.catalog.kms.encryption_rows import TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.encryption import BUILT_IN, Encryption, check_is_accessible
+from catalog import job_kinds
+from catalog.kms.encryption_rows import TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.rows import JobRow
+from catalog.tables.encryption import BUILT_IN, Encryption, check_is_accessible
 from runtime.cluster.catalog_view import CatalogView
 
 JOBS_THAT_NEED_THE_KEY: Final = frozenset(

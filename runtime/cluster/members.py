@@ -2,14 +2,14 @@
 
 from dataclasses import replace
 
-from datamodel.catalog.global_tables.ended_replicas import ended_record, surplus_records
-from datamodel.catalog.global_tables.members import Event, members_of
-from datamodel.catalog.global_tables.membership import own_member, replication_of, with_event
-from datamodel.catalog.global_tables.next_steps import is_alone
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.migrations import m1_members
-from datamodel.catalog.rows import SettingRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.ended_replicas import ended_record, surplus_records
+from catalog.global_tables.members import Event, members_of
+from catalog.global_tables.membership import own_member, replication_of, with_event
+from catalog.global_tables.next_steps import is_alone
+from catalog.jobs import change_jobs
+from catalog.migrations import m1_members
+from catalog.rows import SettingRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, insert, remove, update
 from runtime.cluster.catalog_view import CatalogView
 

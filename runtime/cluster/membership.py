@@ -23,8 +23,8 @@ from contextlib import suppress
 from math import inf
 from typing import Final, Generic, TypeVar
 
-from datamodel.catalog.dax.rows import DaxNodeRow
-from datamodel.catalog.triggers.rows import WorkerRow
+from catalog.dax.rows import DaxNodeRow
+from catalog.triggers.rows import WorkerRow
 from runtime.cluster.catalog import CatalogClient, WriteConflict, remove
 
 LEASE_S: Final = 5.0

@@ -7,10 +7,10 @@ from hashlib import sha256
 from typing import Final
 from uuid import UUID
 
-from datamodel.catalog.job_kinds import CREATE_TABLE
-from datamodel.catalog.jobs import new_stream
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import CREATE_TABLE
+from catalog.jobs import new_stream
+from catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 
 ATTEMPTS: Final = 4

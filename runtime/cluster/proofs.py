@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from datamodel.catalog.global_tables.members import members_of
-from datamodel.catalog.global_tables.repairs import epoch_of
-from datamodel.catalog.global_tables.restarts import due_cause
-from datamodel.catalog.global_tables.shared_settings import settings_digest
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import members_of
+from catalog.global_tables.repairs import epoch_of
+from catalog.global_tables.restarts import due_cause
+from catalog.global_tables.shared_settings import settings_digest
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share, table_range
 from proto.replication_pb2 import Proof
 from proto.wire.messages import Answer, Stats, StatsReply

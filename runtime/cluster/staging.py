@@ -6,10 +6,10 @@ region's admin makes it if the router has died (`admin.control.backups.strong_ta
 
 from dataclasses import replace
 
-from datamodel.catalog.backups.jobs import restore_job
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
-from datamodel.catalog.strong_tables.archives import staging_table
+from catalog.backups.jobs import restore_job
+from catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
+from catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
+from catalog.strong_tables.archives import staging_table
 from runtime.cluster.catalog import CatalogClient, RowWrite, WritePlan, insert, unchanged, update
 from runtime.cluster.new_tables import creation
 

@@ -3,10 +3,10 @@
 `runtime.process.platform.connect_stretch` makes it.
 """
 
-from datamodel.catalog.rows import SettingRow
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import SettingRow
+from catalog.strong_tables.regions import stretch_regions
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import READ_TIMEOUT_S, CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.copies import stands_apart

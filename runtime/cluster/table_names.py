@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from runtime.cluster.catalog_view import CatalogView
 
 LookUp: TypeAlias = Callable[[int, int | None], str | None]

@@ -4,16 +4,11 @@ from dataclasses import replace
 
 import msgspec
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import (
-    admitted_regions,
-    epoch_of,
-    horizon_us,
-    loss_accepted_ms,
-)
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.strong_tables.streams import recorded_labels
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import admitted_regions, epoch_of, horizon_us, loss_accepted_ms
+from catalog.regions import region_number
+from catalog.strong_tables.streams import recorded_labels
+from catalog.tables.table_descriptions import TableDescription
 from proto.wire.feed_messages import (
     FENCED,
     HIDDEN,

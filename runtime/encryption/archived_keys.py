@@ -5,7 +5,7 @@ It can differ from the key in a backup's description of the table, because the o
 
 from typing import NamedTuple
 
-from datamodel.catalog.tables.encryption import KeyName
+from catalog.tables.encryption import KeyName
 from runtime.archive.formats import Damaged, table_folder
 from runtime.encryption.objects import EncryptedStore
 from runtime.objects.store import NoSuchObject, ObjectStore

@@ -5,16 +5,16 @@ from contextlib import contextmanager
 from typing import Final
 from uuid import UUID
 
-from datamodel.catalog.kms.rows import KmsAlias, KmsKey
-from datamodel.catalog.tables.encryption import MANAGED_ALIAS
+from catalog.kms.rows import KmsAlias, KmsKey
+from catalog.tables.encryption import MANAGED_ALIAS
 from datamodel.errors import DynamoDBError
-from datamodel.services.kms.directory import KeyDirectory
-from datamodel.services.kms.errors import InvalidCiphertext
-from datamodel.services.kms.policies import managed_policy
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KEY_SIZE, DecryptionError, KeyringLocked, SecretCipher
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, unchanged
 from runtime.encryption.key_service import Context, KeyRefused, KeyServiceAway
+from services.kms.directory import KeyDirectory
+from services.kms.errors import InvalidCiphertext
+from services.kms.policies import managed_policy
 
 ATTEMPTS_MAX: Final = 5
 """Attempts to create the managed key. After a conflict the next attempt usually finds that another process has."""

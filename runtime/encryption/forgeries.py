@@ -17,9 +17,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.backups.rows import ArchiveRow
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKey
+from catalog.access_rows import CLUSTER
+from catalog.backups.rows import ArchiveRow
+from catalog.kms.encryption_rows import EncryptionRow, TableKey
 from runtime.archive.formats import base_of_part, home_in, is_at_home
 from runtime.archive.listing import read_base
 from runtime.cluster.catalog_view import CatalogView

@@ -11,20 +11,20 @@ reports a missing permission, until its operator gives `--key-permissions enforc
 from contextlib import suppress
 from typing import Final
 
-from datamodel.catalog.access_rows import CLUSTER, AuthMode
-from datamodel.catalog.kms.encryption_rows import KeyHistoryRow, KeyPermissionsRow, TableKeysRow
-from datamodel.catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
-from datamodel.catalog.tables.encryption import BUILT_IN, KeyName
+from catalog.access_rows import CLUSTER, AuthMode
+from catalog.kms.encryption_rows import KeyHistoryRow, KeyPermissionsRow, TableKeysRow
+from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
+from catalog.tables.encryption import BUILT_IN, KeyName
 from datamodel.policies.evaluation import denial_message, evaluate
 from datamodel.policies.principals import Principal
 from datamodel.policies.variables import Context, ContextValue
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.directory import KeyDirectory
-from datamodel.services.kms.policies import allows_context, also_allowing, key_policy
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.key_service import DENIED, KeyRefused
 from runtime.encryption.table_keys import encryption_context
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.directory import KeyDirectory
+from services.kms.policies import allows_context, also_allowing, key_policy
 
 DECRYPT: Final = "kms:Decrypt"
 

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
 
-from datamodel.catalog.kms.encryption_rows import TableKey
+from catalog.kms.encryption_rows import TableKey
 from runtime.access.secret_cipher import (
     SALT_SIZE,
     DecryptionError,

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKey, TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.tables.encryption import BUILT_IN
+from catalog.access_rows import CLUSTER
+from catalog.kms.encryption_rows import EncryptionRow, TableKey, TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.tables.encryption import BUILT_IN
 from runtime.access.secret_cipher import MasterKey, SecretCipher
 from runtime.archive.formats import kms_copy_key
 from runtime.archive.listing import read_object

@@ -6,12 +6,10 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.kms.encryption_rows import TableKey
-from datamodel.catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
-from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, KeyName
-from datamodel.services.kms.directory import KeyDirectory
-from datamodel.services.kms.errors import InvalidArn, NotFound
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.kms.encryption_rows import TableKey
+from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
+from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, KeyName
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.cluster.catalog import CatalogClient
@@ -24,6 +22,8 @@ from runtime.process.platform import Platform
 from runtime.settings import encryption as settings
 from runtime.settings.addresses import is_loopback
 from runtime.settings.setting import set_by
+from services.kms.directory import KeyDirectory
+from services.kms.errors import InvalidArn, NotFound
 
 KMS: Final = "kms"
 VAULT: Final = "vault"

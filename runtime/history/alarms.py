@@ -8,10 +8,10 @@ from typing import Final
 
 import msgspec
 
-from datamodel.catalog.alarms.rows import HistoryRow
-from datamodel.services.alarms.changes import Change
+from catalog.alarms.rows import HistoryRow
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
 from runtime.history.table import Record
+from services.alarms.changes import Change
 
 ALL_ALARMS: Final = "alarms"
 

@@ -10,11 +10,11 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from datamodel.catalog.insight_rows import InsightRow, rules_of
-from datamodel.metrics.heavy_hitters import HeavyHitters, distinct, smallest
-from datamodel.metrics.series import MINUTE_S
+from catalog.insight_rows import InsightRow, rules_of
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.table import HistoryTable, Record, time_key
+from services.metrics.heavy_hitters import HeavyHitters, distinct, smallest
+from services.metrics.series import MINUTE_S
 
 CONTRIBUTORS_MAX: Final = 100
 """Maximum number of contributors in one record, and in one report."""

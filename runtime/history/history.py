@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 
-from datamodel.metrics.series import DAY_S
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.groups import GroupClient
 from runtime.history.contributors import Contributors
@@ -10,6 +9,7 @@ from runtime.history.journal import Journal
 from runtime.history.metrics import Metrics
 from runtime.history.recorder import Recorder
 from runtime.history.table import HistoryTable
+from services.metrics.series import DAY_S
 
 
 class History:

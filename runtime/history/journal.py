@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, Protocol
 
-from datamodel.metrics.series import MINUTE_S
 from runtime.history.table import HistoryTable, HistoryUnavailable, Record
+from services.metrics.series import MINUTE_S
 
 log = logging.getLogger(__name__)
 

@@ -11,8 +11,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from datamodel.catalog.tables.system_tables import is_system
-from datamodel.metrics.series import (
+from catalog.tables.system_tables import is_system
+from runtime.cluster.catalog_view import CatalogView
+from runtime.history.table import HistoryTable, HistoryUnavailable, Record, time_key
+from services.metrics.series import (
     CONSUMED_READS,
     CONSUMED_WRITES,
     COUNT,
@@ -25,9 +27,7 @@ from datamodel.metrics.series import (
     minute_of,
     of_table,
 )
-from datamodel.metrics.summaries import ZERO, Summary, merged
-from runtime.cluster.catalog_view import CatalogView
-from runtime.history.table import HistoryTable, HistoryUnavailable, Record, time_key
+from services.metrics.summaries import ZERO, Summary, merged
 
 SERIES_TOPIC: Final = "series"
 PUT_SERIES_MAX: Final = 20_000

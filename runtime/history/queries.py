@@ -4,7 +4,7 @@
     outcome = await evaluate(plan, Span(start_s, end_s), Reader(history, now_s), account_id)
     outcome.results[0].line.points  # values by the first second of their period
 
-`plan_queries` and `evaluate` are in `datamodel.cloudwatch.queries`. A `Reader` gives them data. It lets the loop do
+`plan_queries` and `evaluate` are in `services.cloudwatch.queries`. A `Reader` gives them data. It lets the loop do
 other work every few milliseconds, and ends a request that asks for too much.
 """
 
@@ -14,12 +14,12 @@ from contextlib import aclosing
 from math import inf
 from typing import Final
 
-from datamodel.cloudwatch.errors import ValidationError
-from datamodel.cloudwatch.metric_data import FUTURE_S_MAX, PAST_S_MAX
-from datamodel.metrics.series import DAY_S, HOUR_S, Series
-from datamodel.metrics.summaries import Summary, merged
 from runtime.history.history import History
 from runtime.history.metrics import hour_of
+from services.cloudwatch.errors import ValidationError
+from services.cloudwatch.metric_data import FUTURE_S_MAX, PAST_S_MAX
+from services.metrics.series import DAY_S, HOUR_S, Series
+from services.metrics.summaries import Summary, merged
 
 READ_POINTS_MAX: Final = 1_000_000
 """Stored minutes, or seconds of high resolution, that one request may read."""

@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from datamodel.metrics.series import COUNT, Series, minute_of
-from datamodel.metrics.summaries import Summary, merged, single
 from runtime.history.journal import Journal
 from runtime.history.metrics import Block, block_record, hour_of, listing_record
 from runtime.history.table import Record
+from services.metrics.series import COUNT, Series, minute_of
+from services.metrics.summaries import Summary, merged, single
 
 BLOCKS_MAX: Final = 100_000
 """Maximum blocks in memory; further values are dropped. They pile up only while the table is unavailable."""

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from datamodel.catalog.tables.system_tables import (
+from catalog.tables.system_tables import (
     EXPIRES,
     HISTORY_SCHEMA,
     HISTORY_TABLE,

@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, TypeAlias
 
-from datamodel.catalog.throughput.meters import Meter
-from datamodel.metrics.series import COUNT, DYNAMODB, MILLISECONDS, Dimensions
+from catalog.throughput.meters import Meter
+from services.metrics.series import COUNT, DYNAMODB, MILLISECONDS, Dimensions
 
 KeysByUnits: TypeAlias = defaultdict[float, list[bytes]]
 """Keyspace keys, once for each request, by what the request counts for."""

@@ -7,7 +7,7 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry, Gauge
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.keyring_watch import KeyringWatch
 from runtime.access.secret_cipher import MasterKey, MasterKeys

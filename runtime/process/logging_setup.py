@@ -27,7 +27,19 @@ _STDERR: Final = 2
 _RECORD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 _PACKAGES: Final = frozenset(
-    ("admin", "cli", "datamodel", "proto", "quorate", "raft", "router", "runtime", "storagenode")
+    (
+        "admin",
+        "catalog",
+        "cli",
+        "datamodel",
+        "proto",
+        "quorate",
+        "raft",
+        "router",
+        "runtime",
+        "services",
+        "storagenode",
+    )
 )
 _QUOTE: Final = re.compile(r"[(:<\n]")
 

@@ -8,9 +8,9 @@ import argparse
 from pathlib import Path
 from typing import Final
 
+from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
+from catalog.tables.time_to_live_requests import CHANGE_INTERVAL_S
 from datamodel.api.wording import NEWEST, WORDINGS
-from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
-from datamodel.catalog.tables.time_to_live_requests import CHANGE_INTERVAL_S
 from datamodel.limits import (
     ITEM_COLLECTION_SIZE_BYTES_MAX,
     PARTITION_READ_UNITS_MAX,

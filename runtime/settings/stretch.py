@@ -4,8 +4,8 @@ import argparse
 from dataclasses import dataclass
 from pathlib import Path
 
-from datamodel.catalog.regions import is_region_name
-from datamodel.catalog.stretch import MEMBERS
+from catalog.regions import is_region_name
+from catalog.stretch import MEMBERS
 from runtime.settings.flags import address_list, whole_number
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
 from runtime.settings.setting import ADMIN, ROUTER, OneOf, Setting, set_by

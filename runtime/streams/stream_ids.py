@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 import msgspec
 from zlib_ng.zlib_ng import crc32
 
-from datamodel.catalog.rows import TIMED_SHARD_IDS, SettingRow
+from catalog.rows import TIMED_SHARD_IDS, SettingRow
 from datamodel.errors import ExpiredIteratorError, ResourceNotFoundError, ValidationError
 
 ITERATOR_LIFE_MS: Final = 15 * 60 * 1000

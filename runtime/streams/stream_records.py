@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from hashlib import md5
 from typing import Any, Final
 
-from datamodel.catalog.rows import StreamRow
+from catalog.rows import StreamRow
 from datamodel.items.items import Item, decode_item, item_size
 from datamodel.items.key_encoding import key_of
 from proto.wire.feed_messages import CAUSE_EXPIRY, FeedRecord

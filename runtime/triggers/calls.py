@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from datamodel.catalog.triggers.rows import Code
+from catalog.triggers.rows import Code
 
 SEAL_CONTEXT: Final = b"trigger call"
 

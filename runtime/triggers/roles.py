@@ -4,22 +4,22 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from datamodel.catalog.identities.permissions import trusts_service
-from datamodel.catalog.identities.rows import Role
-from datamodel.catalog.identities.sessions import Session, session_principal
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
+from catalog.identities.permissions import trusts_service
+from catalog.identities.rows import Role
+from catalog.identities.sessions import Session, session_principal
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.triggers.rows import FunctionRow, MappingRow
 from datamodel.policies.documents import Policy
 from datamodel.policies.evaluation import evaluate
 from datamodel.policies.global_keys import Circumstances
 from datamodel.policies.principals import Principal
-from datamodel.services.triggers.errors import InvalidValue
-from datamodel.services.triggers.functions import Account
-from datamodel.services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn, topic_arn
 from runtime.access.identities import Identities
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
 from runtime.encryption.key_permissions import KeyPermissions, customer_key_of
+from services.triggers.errors import InvalidValue
+from services.triggers.functions import Account
+from services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn, topic_arn
 
 log = logging.getLogger(__name__)
 

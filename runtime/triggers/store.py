@@ -20,11 +20,11 @@ from typing import Final, TypeVar
 
 from msgspec import Struct, msgpack
 
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
-from datamodel.metrics.series import DAY_S
+from catalog.tables.system_tables import TRIGGERS_TABLE
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.groups import GroupClient
 from runtime.history.table import HistoryTable, Record
+from services.metrics.series import DAY_S
 
 KEPT_S: Final = 14 * DAY_S
 """How long logs, and the list of records that were given up, are kept.

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from prometheus_client.core import Metric
 
-from datamodel.catalog.kms.encryption_rows import DiskState
+from catalog.kms.encryption_rows import DiskState
 from proto import control_pb2
 from proto.wire.key_messages import KeyOrder, KeyReport
 from storagenode.assembly.core import Core

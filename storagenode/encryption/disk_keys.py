@@ -25,7 +25,7 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.kms.encryption_rows import FIRST_GENERATION, TableKey
+from catalog.kms.encryption_rows import FIRST_GENERATION, TableKey
 from proto.wire.key_messages import KeyOrder, TableOrder
 from runtime.access.secret_cipher import (
     KEY_SIZE,

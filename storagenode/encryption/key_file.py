@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from zlib_ng.zlib_ng import crc32
 
-from datamodel.catalog.kms.encryption_rows import TableKey
+from catalog.kms.encryption_rows import TableKey
 from raft.group import NewerRelease
 from storagenode.data_directory import DamagedDirectory
 

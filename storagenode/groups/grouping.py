@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from raft.group import GroupId
 from storagenode.groups import slots
 from storagenode.groups.generations import ALONE, FIRST_SLOT, SLOTS, nodes_of, shared_group_id

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from datamodel.catalog.rows import RECOVERY_SHIFT
+from catalog.rows import RECOVERY_SHIFT
 from datamodel.errors import Corruption
 from proto.wire.feed_messages import CAUSE_REGION, FeedRecord
 from raft.group import (

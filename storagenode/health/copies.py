@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from datamodel.catalog.rows import ReplicaRow
+from catalog.rows import ReplicaRow
 from proto.wire.places import ReplicaAddress
 from raft.group import GroupId, Member, ReplicaId, Role
 from raft.host import MultiRaftHost

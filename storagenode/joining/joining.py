@@ -9,7 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
-from datamodel.catalog.rows import CATALOG_RANGE, SYSTEM_TABLE_ID, NodeRow
+from catalog.rows import CATALOG_RANGE, SYSTEM_TABLE_ID, NodeRow
 from raft.group import Configuration, Environment, GroupId, Host, Member, NodeId, ReplicaId
 from runtime.cluster.client import ClusterClient
 from runtime.settings.addresses import format_address, parse_listen

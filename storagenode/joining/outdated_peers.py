@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto.wire.releases import TOO_OLD
 from raft.group import NodeId
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable

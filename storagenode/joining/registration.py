@@ -5,9 +5,9 @@ import logging
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.kms.encryption_rows import EncryptionRow
-from datamodel.catalog.rows import NodeRow
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.kms.encryption_rows import EncryptionRow
+from catalog.rows import NodeRow
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,

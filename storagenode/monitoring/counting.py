@@ -3,9 +3,9 @@
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from datamodel.catalog.tables.system_tables import is_system
-from datamodel.metrics.series import MILLISECONDS, of_table
+from catalog.tables.system_tables import is_system
 from runtime.history.history import History
+from services.metrics.series import MILLISECONDS, of_table
 from storagenode.network.cluster_access import ClusterAccess
 
 

@@ -8,10 +8,10 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from datamodel.catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_ID
-from datamodel.catalog.stored_rows import named_key
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_ID
+from catalog.stored_rows import named_key
+from catalog.tables.system_tables import HISTORY_TABLE
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import collection_range

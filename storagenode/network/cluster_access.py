@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from datamodel.catalog.rows import REGIONS, SettingRow
+from catalog.rows import REGIONS, SettingRow
 from proto.wire.messages import Answer
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView, PartitionList, RowChange

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.link import Link
 from proto.wire.messages import Catalog, Discover, Message
 from proto.wire.route_messages import ASKED_GROUPS_MAX, AskLeaders, Leaders

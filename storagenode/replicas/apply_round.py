@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.link import Link
 from storagenode.engines.engine import Engine, EngineFailure, Mutation
 from storagenode.engines.write_budget import RECORD_BYTES

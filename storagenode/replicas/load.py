@@ -14,7 +14,7 @@ from itertools import accumulate
 from math import exp
 from typing import Final
 
-from datamodel.catalog.throughput.marks import Mark
+from catalog.throughput.marks import Mark
 from datamodel.items.key_encoding import collection_start, hashed_part
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD
 from proto.wire.messages import ActionResult

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias
 
 from zlib_ng.zlib_ng import crc32
 
-from datamodel.catalog.regions import region_number
+from catalog.regions import region_number
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp

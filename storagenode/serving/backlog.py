@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, TypeGuard
 
 from msgspec.structs import replace
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.feed_messages import CAUSE_CLIENT, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import Get, GetEach, Message, Query, Unavailable, Write

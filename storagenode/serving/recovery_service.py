@@ -9,7 +9,7 @@ from typing import Any, Final
 import grpc
 import msgspec
 
-from datamodel.catalog.rows import ROWS_RANGE
+from catalog.rows import ROWS_RANGE
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import open_record
 from proto import control_pb2, control_pb2_grpc

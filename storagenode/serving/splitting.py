@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import dataclass
 
-from datamodel.catalog.rows import RECOVERY_SHIFT
+from catalog.rows import RECOVERY_SHIFT
 from datamodel.items.key_encoding import (
     ITEMS_PART,
     collection_start,

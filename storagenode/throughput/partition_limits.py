@@ -14,8 +14,8 @@ marks if one of its participants is at its limit: that protocol then refuses it.
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from datamodel.catalog.rows import SYSTEM_TABLE_ID
-from datamodel.catalog.throughput.marks import Mark
+from catalog.rows import SYSTEM_TABLE_ID
+from catalog.throughput.marks import Mark
 from datamodel.errors import ProvisionedThroughputExceededError
 from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
 from proto.wire.feed_messages import CAUSE_CLIENT

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from datamodel.catalog.throughput.ledger import Ledger
+from catalog.throughput.ledger import Ledger
 from proto.wire.link import Link
 from proto.wire.throughput_messages import AskUse, Portions, TellUse, UseReply
 from storagenode.replicas.replica import Replica

@@ -47,6 +47,8 @@ PARTS = (
     ("router/transports/", "HTTP"),
     ("router/", "router and data model"),
     ("datamodel/", "router and data model"),
+    ("catalog/", "router and data model"),
+    ("services/", "router and data model"),
     ("runtime/cluster/", "router and data model"),
     ("asyncio/runners.py", LOOP),
 )

@@ -22,7 +22,7 @@ from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
+from catalog.tables.table_descriptions import PARTITIONS_TAG
 from storagenode.monitoring.loop_turns import WINDOW_S
 from tests.bench.systems import UNDIVIDED, cpu_seconds
 from tests.cluster.harness import LocalCluster, http_get, running_cluster, wait_until

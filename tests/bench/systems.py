@@ -19,7 +19,7 @@ from pathlib import Path
 
 import grpc
 
-from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
+from catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
 from runtime.process.leveldb_binding import plyvel
 from tests.bench.baselines.etcd import calls

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from datamodel.api.operations import STREAM_OPERATIONS
-from datamodel.services.scaling.requests import PREFIX as SCALING
+from services.scaling.requests import PREFIX as SCALING
 from tests.conformance.matching import constraint_list_matches, difference, message_matches
 from tests.conformance.tables import wait_for_backup, wait_for_table
 from tests.conformance.transcripts import Case, Expectation, Step, fill_in, parse_relaxed

@@ -14,11 +14,11 @@ from urllib.parse import urlsplit
 
 import grpc
 
-from datamodel.services.scaling.requests import PREFIX as SCALING
 from proto import dynamodb_pb2, dynamodb_pb2_grpc
 from proto.wire.translate import from_members, to_members
 from router.services.table import service_of
 from router.transports.recognition import operation_of, target_of
+from services.scaling.requests import PREFIX as SCALING
 
 TIMEOUT_S: Final = 30.0
 _TYPE_PREFIXES: Final = {

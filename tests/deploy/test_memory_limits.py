@@ -12,13 +12,13 @@ import yaml
 from admin.control.backups import long_steps
 from admin.control.backups.imports import sorting
 from admin.triggers.functions.code import ZIP_BYTES_MAX
-from datamodel.services.triggers import functions
 from router.admission import answer_budget
 from router.main import bodies_budget, bodies_bytes_max
 from router.transports.dax import attribute_lists, connection
 from runtime.audit import trail
 from runtime.process.all_settings import SETTINGS
 from runtime.settings.triggers import FUNCTION_CONCURRENCY
+from services.triggers import functions
 from storagenode.groups import shared_group
 from storagenode.replicas.leading import transactions, writing
 from storagenode.replicas.reads import outlets

@@ -17,7 +17,18 @@ DOCUMENTS = [
     *ROOT.glob("*.md"),
     *ROOT.glob("docs/**/*.md"),
 ]
-PACKAGES = ("datamodel", "proto", "raft", "router", "runtime", "storagenode", "admin", "cli")
+PACKAGES = (
+    "datamodel",
+    "catalog",
+    "services",
+    "proto",
+    "raft",
+    "router",
+    "runtime",
+    "storagenode",
+    "admin",
+    "cli",
+)
 
 
 def _flags(parser) -> set[str]:

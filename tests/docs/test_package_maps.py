@@ -12,6 +12,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = (
     "admin",
+    "catalog",
     "cli",
     "datamodel",
     "proto",
@@ -19,6 +20,7 @@ SOURCE = (
     "raft",
     "router",
     "runtime",
+    "services",
     "storagenode",
 )
 PACKAGES = [

@@ -6,7 +6,14 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-CITING = [*(ROOT / "tests" / "conformance").rglob("*.txt"), *(ROOT / "datamodel").rglob("*.py")]
+CITING = [
+    *(ROOT / "tests" / "conformance").rglob("*.txt"),
+    *(
+        path
+        for name in ("datamodel", "catalog", "services")
+        for path in (ROOT / name).rglob("*.py")
+    ),
+]
 
 
 @pytest.mark.parametrize("name", ["dynamodb-facts", "aws-observations"])

@@ -18,8 +18,8 @@ from botocore.model import OperationModel
 from botocore.utils import ArgumentGenerator
 
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
-from datamodel.services.scaling.requests import OPERATIONS as SCALING_OPERATIONS
-from datamodel.services.scaling.requests import PREFIX as SCALING
+from services.scaling.requests import OPERATIONS as SCALING_OPERATIONS
+from services.scaling.requests import PREFIX as SCALING
 from tests.conformance.runner import Surroundings, body_of, placeholders_of
 from tests.conformance.tables import create_request
 from tests.conformance.transcripts import Case, read_transcript

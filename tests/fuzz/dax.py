@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import uvloop
 
-from datamodel.dax.answers import SUCCESS
-from datamodel.dax.cbor import Malformed, Tagged, decode_all, encode
-from datamodel.dax.methods import MAGIC, METHODS
 from router.transports.dax.connection import Connection, Shared
 from router.transports.dax.node import Node
+from services.dax.wire.answers import SUCCESS
+from services.dax.wire.cbor import Malformed, Tagged, decode_all, encode
+from services.dax.wire.methods import MAGIC, METHODS
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, started
 from tests.support.dax import CLUSTER

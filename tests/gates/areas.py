@@ -84,7 +84,7 @@ AREAS = (
     ),
     Area(
         "what a client sends or gets",
-        "router/ datamodel/ proto/dynamodb.proto",
+        "router/ services/ catalog/ datamodel/ proto/dynamodb.proto",
         "cluster programs",
         (
             "python -m tests.model --minutes 10",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from datamodel.catalog.global_tables.members import Event, Member, State
+from catalog.global_tables.members import Event, Member, State
 from tests.support.spin import assert_no_error, search
 
 MODEL = Path(__file__).parents[2] / "docs/understand/global-tables.pml"

@@ -7,7 +7,7 @@ import random
 import pytest
 from prometheus_client import CollectorRegistry
 
-from datamodel.catalog.global_tables.repairs import horizon_us
+from catalog.global_tables.repairs import horizon_us
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from storagenode.workers.regions.sender import RegionSender
 from storagenode.workers.regions.tombstones import TombstoneKeeper

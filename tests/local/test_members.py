@@ -7,9 +7,9 @@ import pytest
 
 from admin.control.regions.known import RegionRefused, accept_loss, remove_region
 from admin.control.tables import region_jobs
-from datamodel.catalog.global_tables.members import State
-from datamodel.catalog.global_tables.membership import other_members
-from datamodel.catalog.global_tables.waiting import waiting_reason
+from catalog.global_tables.members import State
+from catalog.global_tables.membership import other_members
+from catalog.global_tables.waiting import waiting_reason
 from router.regions.service import RegionService
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, STREAM, THERE, Refused, on_loop, started

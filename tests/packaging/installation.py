@@ -13,7 +13,18 @@ from tests.docs.examples import blocks_of
 
 README_ENDPOINT = "http://127.0.0.1:8000"
 # Names that a project's own folders may have, and that the cluster's packages have too.
-TAKEN = ("admin", "cli", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
+TAKEN = (
+    "admin",
+    "catalog",
+    "cli",
+    "datamodel",
+    "proto",
+    "raft",
+    "router",
+    "runtime",
+    "services",
+    "storagenode",
+)
 CLIENT_WORKS = """
 import sys
 from quorate import client, dynamodb_pb2, dynamodb_pb2_grpc

@@ -18,9 +18,9 @@ from botocore.exceptions import ClientError
 
 from cli.local.ports import PortTaken
 from cli.local.preflight import check_further_ports
-from datamodel.dax.cbor import Scanner, decode_all, encode
-from datamodel.dax.methods import MAGIC, METHODS
 from datamodel.items.numbers import normalise_number
+from services.dax.wire.cbor import Scanner, decode_all, encode
+from services.dax.wire.methods import MAGIC, METHODS
 from tests.conformance.transports import Outcome
 from tests.support.enforcing import REGION, ROOT_KEY
 from tests.support.ports import free_ports

@@ -19,8 +19,8 @@ import grpc
 from prometheus_client import CollectorRegistry
 
 from admin import composition as admins
-from datamodel.catalog.row_kinds import Row
-from datamodel.catalog.rows import (
+from catalog.row_kinds import Row
+from catalog.rows import (
     CATALOG_GROUP,
     FIRST_USER_TABLE_ID,
     NEXT_GROUP_ID,
@@ -29,8 +29,8 @@ from datamodel.catalog.rows import (
     ReplicaRow,
     SettingRow,
 )
-from datamodel.catalog.stored_rows import row_item, row_key
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.stored_rows import row_item, row_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import encode_item, item_size
 from datamodel.items.key_encoding import KeySchema, partition_bounds
 from proto import control_pb2

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from datamodel.catalog.stored_rows import row_key
+from catalog.stored_rows import row_key
 from datamodel.items.stored_items import record_size
 from proto.wire.items import unpack_item
 from proto.wire.messages import (

@@ -13,12 +13,12 @@ from types import SimpleNamespace
 import grpc
 from msgspec import structs
 
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.global_tables.repairs import with_horizon, with_repair_requested
-from datamodel.catalog.regions import Replication, TableReplica, region_number
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import Member, State, with_member
+from catalog.global_tables.repairs import with_horizon, with_repair_requested
+from catalog.regions import Replication, TableReplica, region_number
+from catalog.rows import PartitionRow
+from catalog.stored_rows import row_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import encode_item, item_size
 from datamodel.items.key_encoding import (
     ITEMS_PART,

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
-from datamodel.catalog.row_kinds import Row
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.stored_rows import parse_row, row_item, row_key
+from catalog.row_kinds import Row
+from catalog.rows import CATALOG_GROUP
+from catalog.stored_rows import parse_row, row_item, row_key
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.stored_items import open_record
 from proto.wire.feed_messages import FeedPage, ReadFeed

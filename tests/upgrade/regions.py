@@ -8,7 +8,7 @@ from itertools import permutations
 import grpc
 import msgspec
 
-from datamodel.catalog.stored_rows import parse_row
+from catalog.stored_rows import parse_row
 from proto import replication_pb2, replication_pb2_grpc
 from tests.cluster.harness import wait_until
 from tests.cluster.regions import ONE_NODE, quorate

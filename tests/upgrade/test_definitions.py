@@ -3,7 +3,7 @@
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.unit.datamodel.catalog.test_conflicts import gsi, ttl
+from tests.unit.catalog.test_conflicts import gsi, ttl
 from tests.upgrade.regions import (
     A,
     B,

@@ -5,13 +5,13 @@ from pathlib import Path
 
 from msgspec import msgpack
 
-from datamodel.catalog.dax.rows import KeySchemaRow
-from datamodel.catalog.global_tables.locked_replicas import Lock, lock_in
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, KeyHistoryRow, TableKeysRow
-from datamodel.catalog.regions import Replication, SharedSetting
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.encryption import KeyName
-from datamodel.catalog.triggers.rows import DestinationRow
+from catalog.dax.rows import KeySchemaRow
+from catalog.global_tables.locked_replicas import Lock, lock_in
+from catalog.kms.encryption_rows import EncryptionRow, KeyHistoryRow, TableKeysRow
+from catalog.regions import Replication, SharedSetting
+from catalog.stored_rows import parse_row
+from catalog.tables.encryption import KeyName
+from catalog.triggers.rows import DestinationRow
 from datamodel.items.key_encoding import KeySchema
 from runtime.triggers.store import Checkpoint
 

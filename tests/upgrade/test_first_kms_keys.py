@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-from datamodel.catalog.stored_rows import parse_row, row_item
+from catalog.stored_rows import parse_row, row_item
 from runtime.access.kms_cipher import KmsCipher, key_id_of
 from runtime.access.secret_cipher import MasterKey
 

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import msgspec
 
-from datamodel.catalog.global_tables.ended_replicas import recorded_members
-from datamodel.catalog.global_tables.members import Member, State, members_of, with_member
-from datamodel.catalog.global_tables.repairs import epoch_of, handover_cause, horizon_us
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.stored_rows import parse_row
+from catalog.global_tables.ended_replicas import recorded_members
+from catalog.global_tables.members import Member, State, members_of, with_member
+from catalog.global_tables.repairs import epoch_of, handover_cause, horizon_us
+from catalog.regions import Replication
+from catalog.stored_rows import parse_row
 from storagenode.feed.feed_state import FeedState
 
 STORED = json.loads((Path(__file__).parent / "rows" / "first_members.json").read_text("utf-8"))

@@ -6,8 +6,8 @@ from pathlib import Path
 from msgspec import msgpack
 
 from admin.triggers.delivery.reader import lane_of
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.triggers.rows import (
+from catalog.stored_rows import parse_row
+from catalog.triggers.rows import (
     Code,
     DestinationRow,
     FunctionRow,

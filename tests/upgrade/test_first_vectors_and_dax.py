@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from datamodel.catalog.stored_rows import parse_row
+from catalog.stored_rows import parse_row
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import encode_key
 from router.transports.dax.attribute_lists import AttributeLists

@@ -4,9 +4,9 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.triggers.rows import Code, FunctionRow, Layer, MappingRow, MappingSettings
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
+from catalog.stored_rows import parse_row
+from catalog.triggers.rows import Code, FunctionRow, Layer, MappingRow, MappingSettings
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
 
 LAYER = Layer("arn:aws:lambda:us-east-1:000000000000:layer:l:2", Code("bGF5", "", "layer", 3, 4))
 SETTINGS = {"PackageType": "Zip", "Runtime": "python3.11", "Handler": "index.handler", "Timeout": 3}

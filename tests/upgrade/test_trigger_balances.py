@@ -7,8 +7,8 @@ from pathlib import Path
 from msgspec import msgpack, structs
 
 from admin.triggers.delivery.balance import Unread
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.triggers.rows import TriggerState
+from catalog.stored_rows import parse_row
+from catalog.triggers.rows import TriggerState
 from runtime.triggers.store import Checkpoint, FinalPosition
 
 STORED = json.loads((Path(__file__).parent / "rows" / "trigger_balances.json").read_text())

@@ -7,7 +7,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from admin.control.access.gate import AdminCall
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from datamodel.signatures.claims import read_claim
 from runtime.audit.events import (

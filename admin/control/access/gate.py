@@ -15,7 +15,7 @@ import grpc
 from google.protobuf.message import DecodeError
 from prometheus_client import CollectorRegistry, Counter
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import AccessDeniedError, DynamoDBError, ServiceUnavailableError
 from datamodel.policies.documents import Policy
 from datamodel.policies.evaluation import denial_message, evaluate

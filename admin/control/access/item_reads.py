@@ -4,8 +4,8 @@ from functools import partial
 from typing import Final
 
 from admin.control.access.gate import Gate
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_arn
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.tables.table_descriptions import TableDescription, table_arn
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.policies.evaluation import denial_message, evaluate_at_worst
 from datamodel.policies.principals import Principal

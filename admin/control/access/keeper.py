@@ -8,11 +8,11 @@ from typing import Final
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import RETIRE_AFTER_S, Rotation
 from admin.control.encryption.states import without_master_key
-from datamodel.catalog.access_rows import CLUSTER, AuthMode, AuthModeRow
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, OidcProvider, Role, User
-from datamodel.catalog.kms.rows import KmsGrant, KmsKey, master_key_ids
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.row_kinds import Row
+from catalog.access_rows import CLUSTER, AuthMode, AuthModeRow
+from catalog.identities.rows import ROOT_ID, AccessKey, OidcProvider, Role, User
+from catalog.kms.rows import KmsGrant, KmsKey, master_key_ids
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.row_kinds import Row
 from proto import admin_pb2
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.identities import Identities

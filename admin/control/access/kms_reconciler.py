@@ -7,8 +7,8 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.cluster.catalog import CatalogClient, remove, unchanged, update

@@ -9,8 +9,8 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from datamodel.catalog.identities.directory import Draft
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, Founding
+from catalog.identities.directory import Draft
+from catalog.identities.rows import ROOT_ID, AccessKey, Founding
 from runtime.access.identities import Identities
 from runtime.process.key_files import BadKey, KeyPair, new_access_key
 

@@ -32,9 +32,9 @@ from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.encryption.account.history import retiring
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.identities.directory import Draft
-from datamodel.catalog.identities.rows import AccessKey
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.identities.directory import Draft
+from catalog.identities.rows import AccessKey
 from runtime.access.identities import Identities
 from runtime.access.keyring_watch import ANNOUNCE_S
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked, SecretCipher, data_key_of

@@ -9,7 +9,7 @@ import grpc
 from admin.control.access.gate import Gate
 from admin.control.access.keeper import AccessKeeper
 from admin.control.access.rotation import RotationRefused
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from proto import admin_pb2
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked

@@ -1,4 +1,4 @@
-"""Carries out the actions that wait in the catalog, as `datamodel.services.alarms.attempts` specifies.
+"""Carries out the actions that wait in the catalog, as `services.alarms.attempts` specifies.
 
 Each attempt is a task of its own, so a receiver that hangs holds up neither the reconciler nor other receivers.
 """
@@ -13,10 +13,10 @@ from prometheus_client import CollectorRegistry, Counter
 
 from admin.control.alarms.context import RETRY_S, ActionFailed, AlarmContext
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.alarms.rows import ActionRow
-from datamodel.services.alarms import attempts
-from datamodel.services.alarms.changes import Change
+from catalog.alarms.rows import ActionRow
 from runtime.cluster.catalog import CatalogUnavailable
+from services.alarms import attempts
+from services.alarms.changes import Change
 
 log = logging.getLogger(__name__)
 

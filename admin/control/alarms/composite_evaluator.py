@@ -2,8 +2,8 @@
 
 from admin.control.alarms.context import AlarmContext
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.services.alarms.composites import follow_rule, follow_suppressor, in_order
+from catalog.alarms.rows import AlarmRow
+from services.alarms.composites import follow_rule, follow_suppressor, in_order
 
 
 class CompositeEvaluator(Reconciler):

@@ -10,9 +10,9 @@ from admin.control.alarms.history_writer import HistoryWriter
 from admin.control.alarms.metric_evaluator import MetricEvaluator
 from admin.control.alarms.policies import PolicyAlarms, Scale, Triggers
 from admin.control.features import AdminContext, Feature
-from datamodel.catalog.alarms.rows import Account, ActionRow, Settings
-from datamodel.services.alarms.verdicts import Reading
+from catalog.alarms.rows import Account, ActionRow, Settings
 from runtime.settings.alarm_topics import Receiver
+from services.alarms.verdicts import Reading
 
 
 class Alarms(Feature):

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from typing import Final
 
 from admin.control.schedule import Schedule
-from datamodel.catalog.alarms.rows import Account
-from datamodel.services.alarms.changes import Change
+from catalog.alarms.rows import Account
 from runtime.cluster.catalog import CatalogClient, WriteConflict
 from runtime.history.alarms import writes_of
+from services.alarms.changes import Change
 
 RETRY_S: Final = 1.0
 """Delay after a run that failed or was skipped. This admin may get the lease at any time."""

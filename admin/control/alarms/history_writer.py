@@ -5,10 +5,10 @@ from typing import Final
 
 from admin.control.alarms.context import AlarmContext
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.alarms.rows import HistoryRow
-from datamodel.services.alarms.changes import Change
+from catalog.alarms.rows import HistoryRow
 from runtime.history.alarms import records_of
 from runtime.history.table import HistoryTable, HistoryUnavailable
+from services.alarms.changes import Change
 
 log = logging.getLogger(__name__)
 

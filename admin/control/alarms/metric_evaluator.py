@@ -9,10 +9,12 @@ from typing import Final, TypeAlias
 
 from admin.control.alarms.context import ActionFailed, AlarmContext
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.alarms.rows import AlarmRow, Settings, State
-from datamodel.services.alarms.contributors import look_at
-from datamodel.services.alarms.tracking import scaled_resource
-from datamodel.services.alarms.verdicts import (
+from catalog.alarms.rows import AlarmRow, Settings, State
+from runtime.cluster.catalog import CatalogUnavailable
+from runtime.history.table import HistoryUnavailable
+from services.alarms.contributors import look_at
+from services.alarms.tracking import scaled_resource
+from services.alarms.verdicts import (
     WRITTEN_S,
     Reading,
     is_new_evidence,
@@ -20,8 +22,6 @@ from datamodel.services.alarms.verdicts import (
     window_end,
     window_start,
 )
-from runtime.cluster.catalog import CatalogUnavailable
-from runtime.history.table import HistoryUnavailable
 
 log = logging.getLogger(__name__)
 

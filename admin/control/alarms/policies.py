@@ -5,19 +5,19 @@ from typing import TypeAlias
 
 from admin.control.alarms.context import ActionFailed, AlarmContext
 from admin.control.reconcilers import Reconciler
-from datamodel.catalog.alarms.rows import ActionRow, AlarmRow, State
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.scaling.activities import alarm_cause
-from datamodel.catalog.scaling.rows import TARGETS, ScalingRow, read_target
-from datamodel.catalog.scaling.targets import Place, place_of
-from datamodel.metrics.series import COUNT, MINUTE_S
-from datamodel.services.alarms import tracking
-from datamodel.services.alarms.changes import Change
-from datamodel.services.alarms.verdicts import window_end
-from datamodel.services.scaling.tracking import MINUTES_IN, MINUTES_OUT
+from catalog.alarms.rows import ActionRow, AlarmRow, State
+from catalog.rows import TableRow
+from catalog.scaling.activities import alarm_cause
+from catalog.scaling.rows import TARGETS, ScalingRow, read_target
+from catalog.scaling.targets import Place, place_of
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from runtime.history.metrics import Metrics
 from runtime.history.table import HistoryUnavailable
+from services.alarms import tracking
+from services.alarms.changes import Change
+from services.alarms.verdicts import window_end
+from services.metrics.series import COUNT, MINUTE_S
+from services.scaling.tracking import MINUTES_IN, MINUTES_OUT
 
 Scale: TypeAlias = Callable[[ScalingRow, float, bool, str], Awaitable[bool]]
 """The signature of `Scaler.follow_alarm`."""

@@ -3,16 +3,16 @@
 import logging
 from typing import Any
 
-from datamodel.catalog.alarms.rows import Settings
-from datamodel.cloudwatch.errors import ValidationError
-from datamodel.cloudwatch.queries.evaluation import Span, evaluate
-from datamodel.cloudwatch.queries.lines import Points
-from datamodel.cloudwatch.queries.metrics_insights import GROUPS_CUT, MATCHES_CUT
-from datamodel.cloudwatch.queries.plans import plan_queries
+from catalog.alarms.rows import Settings
 from datamodel.protocols.steps import at_once
-from datamodel.services.alarms.verdicts import Datapoint, Reading
 from runtime.history.history import History
 from runtime.history.queries import Reader
+from services.alarms.verdicts import Datapoint, Reading
+from services.cloudwatch.errors import ValidationError
+from services.cloudwatch.queries.evaluation import Span, evaluate
+from services.cloudwatch.queries.lines import Points
+from services.cloudwatch.queries.metrics_insights import GROUPS_CUT, MATCHES_CUT
+from services.cloudwatch.queries.plans import plan_queries
 
 log = logging.getLogger(__name__)
 

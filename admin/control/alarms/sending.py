@@ -15,9 +15,7 @@ from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 import msgspec
 
 from admin.control.alarms.context import ActionFailed
-from datamodel.catalog.alarms.rows import ActionRow
-from datamodel.services.alarms import attempts
-from datamodel.services.alarms.wording import time_text
+from catalog.alarms.rows import ActionRow
 from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.objects.s3_service import key_of_profile
 from runtime.objects.store import StoreRefused
@@ -32,6 +30,8 @@ from runtime.process.http_client import (
 )
 from runtime.settings.alarm_topics import Receiver
 from runtime.trust import https_context
+from services.alarms import attempts
+from services.alarms.wording import time_text
 
 ANSWER_BYTES_MAX: Final = 64 << 10
 """Maximum bytes of an answer that are read."""

@@ -22,19 +22,13 @@ from admin.control.backups.home import Home
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.backups.jobs import backup_id, backup_job
-from datamodel.catalog.backups.rows import (
-    RECOVERY_DAYS_MAX,
-    ArchiveRow,
-    BackupRow,
-    Moment,
-    row_name,
-)
-from datamodel.catalog.backups.times import is_unanswered
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.strong_tables.archives import has_items_elsewhere
-from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
+from catalog.backups.jobs import backup_id, backup_job
+from catalog.backups.rows import RECOVERY_DAYS_MAX, ArchiveRow, BackupRow, Moment, row_name
+from catalog.backups.times import is_unanswered
+from catalog.json_rows import table_text
+from catalog.rows import JobRow
+from catalog.strong_tables.archives import has_items_elsewhere
+from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from runtime.archive.formats import BackupManifest, Plan, backup_key, encode_document
 from runtime.archive.listing import read_backup
 from runtime.cluster.catalog import CatalogClient, insert, remove, update

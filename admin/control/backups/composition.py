@@ -21,8 +21,8 @@ from admin.control.backups.sweeper import Sweeper
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import CREATE_BACKUP, IMPORT_TABLE, RESTORE_TABLE, JobKind
-from datamodel.catalog.rows import JobRow
+from catalog.job_kinds import CREATE_BACKUP, IMPORT_TABLE, RESTORE_TABLE, JobKind
+from catalog.rows import JobRow
 
 
 class Backups(Feature):

@@ -8,14 +8,8 @@ from typing import Final, NoReturn
 from admin.control.backups.home import Home
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import Waits
-from datamodel.catalog.backups.rows import Moment, Window
-from datamodel.catalog.backups.times import (
-    SPOILED,
-    is_overdue,
-    is_unanswered,
-    moment_of_call_us,
-    spoiled_at,
-)
+from catalog.backups.rows import Moment, Window
+from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress

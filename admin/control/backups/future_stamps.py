@@ -6,8 +6,8 @@ until the cluster's time has caught up. A restore to a time in between would lac
 
 from collections.abc import Mapping
 
-from datamodel.catalog.backups.rows import ArchiveRow, Span
-from datamodel.catalog.backups.times import AHEAD_US_MAX, kept_from_ms
+from catalog.backups.rows import ArchiveRow, Span
+from catalog.backups.times import AHEAD_US_MAX, kept_from_ms
 from proto.wire.archive_messages import ArchiveReport
 from runtime.archive.formats import SegmentName, changes_prefix
 from runtime.objects.store import ObjectStore

@@ -17,9 +17,9 @@ from typing import Final, TypeAlias
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.table_jobs import wanted_partitions
-from datamodel.catalog.job_kinds import DELETE_TABLE, Step
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
+from catalog.job_kinds import DELETE_TABLE, Step
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
 from datamodel.items.key_encoding import table_range
 from proto.wire.feed_messages import CAUSE_LOAD, Cause
 from proto.wire.messages import (

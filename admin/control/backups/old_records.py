@@ -11,12 +11,12 @@ from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.bucket_jobs import RECORD_LIFE_MS, RECORDS_BYTES_MAX, RECORDS_MAX
-from datamodel.catalog.backups.bulk_puts import BulkRow
-from datamodel.catalog.backups.exports import ExportRow
-from datamodel.catalog.backups.imports import ImportRow
-from datamodel.catalog.backups.request_tokens import TokenRow
-from datamodel.catalog.row_kinds import Row
+from catalog.backups.bucket_jobs import RECORD_LIFE_MS, RECORDS_BYTES_MAX, RECORDS_MAX
+from catalog.backups.bulk_puts import BulkRow
+from catalog.backups.exports import ExportRow
+from catalog.backups.imports import ImportRow
+from catalog.backups.request_tokens import TokenRow
+from catalog.row_kinds import Row
 from runtime.cluster.catalog import CatalogClient, remove
 from runtime.objects.store import StoreUnavailable
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from admin.control.backups.home import Home
-from datamodel.catalog.backups.rows import BackupRow
+from catalog.backups.rows import BackupRow
 from runtime.archive.formats import BaseName, Damaged, Plan, SegmentName, backup_key
 from runtime.archive.listing import read_backup
 from runtime.objects.store import NoSuchObject

@@ -14,9 +14,9 @@ from admin.control.backups.deletes import Deletes
 from admin.control.backups.home import Home
 from admin.control.backups.progress import has_lost_split, progress_of
 from admin.control.backups.read_back import read_back
-from datamodel.catalog.backups.rows import ArchiveRow, Window
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.rows import ArchiveRow, Window
+from catalog.json_rows import table_text
+from catalog.tables.table_descriptions import TableDescription
 from proto.wire.archive_messages import NOT_SHARED, ArchiveReport
 from runtime.archive.formats import (
     Damaged,

@@ -4,7 +4,7 @@ A table is archived while recovery is on or a backup of it is being made. The re
 the partitions a folder with their rules. Then it asks them for rounds, has their reports read back and published
 (`publisher.py`), and only then offers the new latest time in the table's `ArchiveRow`. Whatever could have left a
 gap ends the window, and another one begins: a window never has a gap. A window stands still while its table
-is fenced, and ends when a conversion has moved the items (`datamodel.catalog.strong_tables.archives`).
+is fenced, and ends when a conversion has moved the items (`catalog.strong_tables.archives`).
 """
 
 import asyncio
@@ -24,14 +24,14 @@ from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
-from datamodel.catalog.backups.times import AHEAD_US_MAX, spoiled_at
-from datamodel.catalog.global_tables.watching import Watch, states
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
-from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.jobs import READS_ARCHIVE, why_no_archives
+from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
+from catalog.backups.times import AHEAD_US_MAX, spoiled_at
+from catalog.global_tables.watching import Watch, states
+from catalog.jobs import rules_job
+from catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
+from catalog.strong_tables.quarantine import why_unconfirmed
+from catalog.tables.table_descriptions import TableDescription
 from proto.wire.archive_messages import ArchiveReport, Watermark
 from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
 from runtime.archive.rounds import Rounds, newest_us

@@ -19,10 +19,10 @@ from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
 from admin.control.backups.strong_tables.staging import Staging
 from admin.control.jobs import NotYet
-from datamodel.catalog.backups.rows import RestoreRow, row_name
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.rows import RestoreRow, row_name
+from catalog.job_kinds import Step
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
 from runtime.encryption.objects import KeyMissing

@@ -6,7 +6,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from datamodel.catalog.backups.positions import Position
+from catalog.backups.positions import Position
 from datamodel.files.reading import ObjectReader
 from datamodel.files.records import Entry, Layout
 from runtime.objects.store import Listed, ObjectStore, StoreUnavailable

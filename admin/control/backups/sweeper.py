@@ -17,11 +17,11 @@ from admin.control.backups.pins import Manifests, Pins
 from admin.control.backups.publisher import PROGRESS_KEPT
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.jobs import READS_ARCHIVE
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, Window, row_name
-from datamodel.catalog.backups.times import kept_from_ms
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
+from catalog.backups.jobs import READS_ARCHIVE
+from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, Window, row_name
+from catalog.backups.times import kept_from_ms
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.archive.formats import (
     BaseName,
     Damaged,

@@ -4,7 +4,7 @@ It has backups of the whole cluster, the planning of an operator's restore, the 
 (`verifying.py`). These jobs move no items. They create the rows and jobs of single tables' backups and restores
 (`admin/control/backups/`), and add what those lack.
 
-Read `datamodel/catalog/fates.py` and `stored.py` first. Then:
+Read `catalog/fates.py` and `stored.py` first. Then:
 
     a backup         `backup_jobs.py`, and `copying.py` for all that is not items
     the schedule     `backup_schedule.py` begins backups, and deletes the expired ones

@@ -16,23 +16,22 @@ from admin.control.cluster_backups.kms_keys import saved_kms
 from admin.control.cluster_backups.stored import AccessCopy, KnownTable
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.access_rows import CLUSTER, AuthModeRow, KeyringRow
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
-from datamodel.catalog.cluster_backups.identities import saved_identities
-from datamodel.catalog.cluster_backups.settings import attachments_of
-from datamodel.catalog.cluster_backups.strong_tables import has_own_items
-from datamodel.catalog.cluster_backups.triggers import title_of
-from datamodel.catalog.dax.rows import DaxConfiguration
-from datamodel.catalog.identities.rows import Revision, Role, User
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, KeyPermissionsRow
-from datamodel.catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
-from datamodel.catalog.triggers.version_rows import LayerRow
-from datamodel.services.alarms.backups import saved_alarms
+from catalog.access_rows import CLUSTER, AuthModeRow, KeyringRow
+from catalog.alarms.rows import AlarmRow
+from catalog.backups.rows import ArchiveRow, row_name
+from catalog.cluster_backups.identities import saved_identities
+from catalog.cluster_backups.settings import attachments_of
+from catalog.cluster_backups.strong_tables import has_own_items
+from catalog.cluster_backups.triggers import title_of
+from catalog.dax.rows import DaxConfiguration
+from catalog.identities.rows import Revision, Role, User
+from catalog.kms.encryption_rows import EncryptionRow, KeyPermissionsRow
+from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import TableRow
+from catalog.tables.system_tables import users_tables
+from catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
+from catalog.triggers.version_rows import LayerRow
 from runtime.access.identities import Identities
 from runtime.archive.formats import Damaged, access_key
 from runtime.archive.identity import watch_identity
@@ -41,6 +40,7 @@ from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import KeyMissing
 from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import NoSuchObject, ObjectStore, StoreError
+from services.alarms.backups import saved_alarms
 
 log = logging.getLogger(__name__)
 

@@ -18,27 +18,17 @@ from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from admin.control.cluster_backups.copying import Copier
 from admin.control.jobs import NotYet, Waits
-from datamodel.catalog.backups.jobs import backup_id, backup_job, why_no_archives
-from datamodel.catalog.backups.rows import (
-    SCHEDULED_PREFIX,
-    ArchiveRow,
-    BackupRow,
-    RestoreRow,
-    row_name,
-)
-from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, kept
-from datamodel.catalog.cluster_backups.rows import (
-    CLUSTER_BACKUPS_MAX,
-    ClusterBackupRow,
-    RestoreOrderRow,
-)
-from datamodel.catalog.cluster_backups.schedule import Expiry
-from datamodel.catalog.cluster_backups.strong_tables import has_own_items
-from datamodel.catalog.cluster_backups.wording import some, time_text
-from datamodel.catalog.job_kinds import CLUSTER_BACKUP
-from datamodel.catalog.json_rows import table_of_text, table_text
-from datamodel.catalog.rows import JobRow, TableRow
-from datamodel.catalog.tables.system_tables import users_tables
+from catalog.backups.jobs import backup_id, backup_job, why_no_archives
+from catalog.backups.rows import SCHEDULED_PREFIX, ArchiveRow, BackupRow, RestoreRow, row_name
+from catalog.cluster_backups.omissions import DELETED, TABLE, Omission, kept
+from catalog.cluster_backups.rows import CLUSTER_BACKUPS_MAX, ClusterBackupRow, RestoreOrderRow
+from catalog.cluster_backups.schedule import Expiry
+from catalog.cluster_backups.strong_tables import has_own_items
+from catalog.cluster_backups.wording import some, time_text
+from catalog.job_kinds import CLUSTER_BACKUP
+from catalog.json_rows import table_of_text, table_text
+from catalog.rows import JobRow, TableRow
+from catalog.tables.system_tables import users_tables
 from datamodel.stored_times import is_in_future
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchanged, update

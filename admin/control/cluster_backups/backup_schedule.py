@@ -1,6 +1,6 @@
 """Begins cluster backups on a schedule, and deletes them after their retention period.
 
-`datamodel.catalog.cluster_backups.schedule` decides from the backups' rows alone, so the next admin goes on where
+`catalog.cluster_backups.schedule` decides from the backups' rows alone, so the next admin goes on where
 the last one has stopped.
 """
 
@@ -15,14 +15,14 @@ from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.subjects import parts_by_whole, whole_verified_ms
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from datamodel.catalog.cluster_backups.schedule import BackupPolicy, ScheduledBackup
-from datamodel.catalog.cluster_backups.strong_tables import has_own_items, why_without_items
-from datamodel.catalog.identities.rows import Role, User
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.triggers.rows import FunctionRow
+from catalog.backups.rows import BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.cluster_backups.schedule import BackupPolicy, ScheduledBackup
+from catalog.cluster_backups.strong_tables import has_own_items, why_without_items
+from catalog.identities.rows import Role, User
+from catalog.kms.rows import KmsKey
+from catalog.tables.system_tables import users_tables
+from catalog.triggers.rows import FunctionRow
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import StoreError
 

@@ -17,9 +17,9 @@ from admin.control.cluster_backups.verification_schedule import VerificationSche
 from admin.control.cluster_backups.verifying import Verifier
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
-from datamodel.catalog.cluster_backups.schedule import BackupPolicy
-from datamodel.catalog.job_kinds import CLUSTER_BACKUP, RESTORE_ORDER, JobKind
-from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
+from catalog.cluster_backups.schedule import BackupPolicy
+from catalog.job_kinds import CLUSTER_BACKUP, RESTORE_ORDER, JobKind
+from catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.encryption.table_keys import TableKeys

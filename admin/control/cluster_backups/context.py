@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
-from datamodel.catalog.backups.arns import new_id
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from datamodel.catalog.stored_rows import row_key
+from catalog.backups.arns import new_id
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.stored_rows import row_key
 from runtime.archive.formats import home_of
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteOutcomeUnknown
 from runtime.cluster.groups import GroupClient

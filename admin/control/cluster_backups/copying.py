@@ -1,6 +1,6 @@
 """Writes a cluster backup's copy of the catalog, with the code of functions and the dashboards.
 
-`datamodel.catalog.fates` says what is kept of each kind of state.
+`catalog.fates` says what is kept of each kind of state.
 """
 
 import asyncio
@@ -16,32 +16,21 @@ from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.kms_keys import saved_kms
 from admin.control.cluster_backups.saved_rows import saved_rows
 from admin.control.jobs import Waits
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.cluster_backups.identities import saved_identities
-from datamodel.catalog.cluster_backups.omissions import (
-    NOT_READY,
-    TABLE,
-    Omission,
-    kept,
-)
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.settings import attachments_of
-from datamodel.catalog.cluster_backups.strong_tables import (
-    has_own_items,
-    is_kept_replica,
-    why_without_items,
-)
-from datamodel.catalog.fates import FATES, InBackup
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.kms.rows import master_key_ids
-from datamodel.catalog.row_kinds import StoredItem
-from datamodel.catalog.rows import CATALOG_GROUP, BadRow, TableRow, catalog_key, catalog_range
-from datamodel.catalog.stored_rows import kind_of, parse_row
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.triggers.rows import Code
-from datamodel.services.alarms.backups import saved_alarms
-from datamodel.services.triggers.zip_users import zip_ids, zip_users
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.alarms.rows import AlarmRow
+from catalog.cluster_backups.identities import saved_identities
+from catalog.cluster_backups.omissions import NOT_READY, TABLE, Omission, kept
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.settings import attachments_of
+from catalog.cluster_backups.strong_tables import has_own_items, is_kept_replica, why_without_items
+from catalog.fates import FATES, InBackup
+from catalog.json_rows import table_text
+from catalog.kms.rows import master_key_ids
+from catalog.row_kinds import StoredItem
+from catalog.rows import CATALOG_GROUP, BadRow, TableRow, catalog_key, catalog_range
+from catalog.stored_rows import kind_of, parse_row
+from catalog.tables.system_tables import users_tables
+from catalog.triggers.rows import Code
 from proto.wire.messages import Page, Query
 from runtime.access.identities import Identities
 from runtime.cluster.catalog import READ_TIMEOUT_S, CatalogUnavailable
@@ -49,6 +38,8 @@ from runtime.encryption.store_keys import is_encrypting
 from runtime.history.dashboards import read_dashboards
 from runtime.history.table import HistoryUnavailable
 from runtime.triggers.store import digest_of
+from services.alarms.backups import saved_alarms
+from services.triggers.zip_users import zip_ids, zip_users
 
 READ_ATTEMPTS: Final = 3
 """How often a hidden table is asked. That outlasts an election; after it, the tables' backup goes on without."""

@@ -20,17 +20,17 @@ from admin.control.cluster_backups.services import ServicePlanner
 from admin.control.cluster_backups.stored import PlannedServices, PlannedTable, RestorePlan
 from admin.control.cluster_backups.table_keys import KeyChooser, Unusable
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.cluster_backups.identities import (
+from catalog.alarms.rows import AlarmRow
+from catalog.cluster_backups.identities import (
     SavedIdentities,
     missing_rows,
     naming,
     taken_names,
     without_revoked_keys,
 )
-from datamodel.catalog.cluster_backups.kms_keys import SavedKms
-from datamodel.catalog.cluster_backups.omissions import TABLE, Omission
-from datamodel.catalog.cluster_backups.settings import (
+from catalog.cluster_backups.kms_keys import SavedKms
+from catalog.cluster_backups.omissions import TABLE, Omission
+from catalog.cluster_backups.settings import (
     Attachments,
     attachments_of,
     check_policies,
@@ -39,24 +39,24 @@ from datamodel.catalog.cluster_backups.settings import (
     setting_names,
     with_denials_by_name,
 )
-from datamodel.catalog.cluster_backups.strong_tables import restored_strong
-from datamodel.catalog.cluster_backups.triggers import TableCopy
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.identities.rows import AccessKey, Entity
-from datamodel.catalog.json_rows import table_of_text, table_text
-from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
-from datamodel.catalog.stretch import StrongTable
-from datamodel.catalog.tables.encryption import Encryption, KeyName
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.tables.table_descriptions import table_arn
-from datamodel.catalog.tables.table_quotas import check_provisioned
-from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
+from catalog.cluster_backups.strong_tables import restored_strong
+from catalog.cluster_backups.triggers import TableCopy
+from catalog.cluster_backups.wording import some
+from catalog.identities.rows import AccessKey, Entity
+from catalog.json_rows import table_of_text, table_text
+from catalog.kms.encryption_rows import KeyPermissionsRow
+from catalog.stretch import StrongTable
+from catalog.tables.encryption import Encryption, KeyName
+from catalog.tables.system_tables import users_tables
+from catalog.tables.table_descriptions import table_arn
+from catalog.tables.table_quotas import check_provisioned
+from catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.errors import DynamoDBError
 from datamodel.limits import TABLES_MAX
 from datamodel.policies.moving import UnmovablePolicy
-from datamodel.services.alarms.backups import alarm_notes, moved_alarms, other_alarms
 from proto.admin_pb2 import RestoreClusterRequest, RestoreTableRequest
 from runtime.access.secret_cipher import SecretCipher
+from services.alarms.backups import alarm_notes, moved_alarms, other_alarms
 
 Request: TypeAlias = RestoreClusterRequest | RestoreTableRequest
 

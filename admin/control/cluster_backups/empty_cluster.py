@@ -14,11 +14,11 @@ from admin.control.backups.cuts import Cuts
 from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.stored import CatalogCopy
 from admin.control.cluster_backups.targets import Target
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.kms.rows import KmsKey, master_key_ids
-from datamodel.catalog.stored_rows import row_key
+from catalog.access_rows import AuthMode
+from catalog.cluster_backups.wording import some
+from catalog.identities.directory import Directory
+from catalog.kms.rows import KmsKey, master_key_ids
+from catalog.stored_rows import row_key
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import home_in, kms_copy_key
 from runtime.archive.listing import read_object

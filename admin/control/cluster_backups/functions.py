@@ -14,19 +14,19 @@ from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.saved_rows import ParsedRows
 from admin.control.cluster_backups.stored import PlannedFunction, PlannedServices
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
-from datamodel.catalog.cluster_backups.rows import RestoreOrderRow
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.triggers.rows import LATEST, Code, FunctionRow
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
-from datamodel.services.triggers.functions import FUNCTIONS_MAX
-from datamodel.services.triggers.versions import VERSIONS_MAX, alias_of, version_of
-from datamodel.services.triggers.zip_users import ZipUser, user_of
+from catalog.cluster_backups.omissions import NAMESAKE, Omission
+from catalog.cluster_backups.rows import RestoreOrderRow
+from catalog.cluster_backups.wording import some
+from catalog.stored_rows import row_key
+from catalog.triggers.rows import LATEST, Code, FunctionRow
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.objects.store import ObjectStore
 from runtime.triggers.store import digest_of
+from services.triggers.functions import FUNCTIONS_MAX
+from services.triggers.versions import VERSIONS_MAX, alias_of, version_of
+from services.triggers.zip_users import ZipUser, user_of
 
 
 class FunctionPlanner:

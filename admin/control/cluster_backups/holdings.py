@@ -7,10 +7,10 @@ from typing import Final
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.choice import Archived, Holdings, Source, of_backup
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.json_rows import table_of_text
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.wording import some
+from catalog.json_rows import table_of_text
 from runtime.archive import listing
 from runtime.archive.formats import BackupManifest, Damaged, ListedArchive, backup_key, listed_key
 from runtime.objects.store import NoSuchObject

@@ -6,19 +6,14 @@ from dataclasses import replace
 from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.stored import CatalogCopy, read_copy
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.cluster_backups.kms_keys import (
-    SavedKms,
-    missing_materials,
-    other_aliases,
-    to_restore,
-)
-from datamodel.catalog.cluster_backups.omissions import Omission
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
-from datamodel.catalog.kms.rows import KmsAlias, KmsGrant, KmsKey, KmsRow
-from datamodel.catalog.stored_rows import row_key
+from catalog.access_rows import CLUSTER
+from catalog.cluster_backups.kms_keys import SavedKms, missing_materials, other_aliases, to_restore
+from catalog.cluster_backups.omissions import Omission
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.wording import some
+from catalog.kms.encryption_rows import KeyPermissionsRow
+from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey, KmsRow
+from catalog.stored_rows import row_key
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher

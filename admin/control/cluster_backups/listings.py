@@ -12,17 +12,13 @@ from admin.control.cluster_backups.subjects import (
     verified_ms,
     whole_verified_ms,
 )
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
-from datamodel.catalog.backups.times import restorable
-from datamodel.catalog.cluster_backups.omissions import Omission
-from datamodel.catalog.cluster_backups.rows import (
-    ClusterBackupRow,
-    RestoreOrderRow,
-    Stage,
-)
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.strong_tables.archives import ITEMS_MOVED
-from datamodel.catalog.tables.system_tables import is_system
+from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
+from catalog.backups.times import restorable
+from catalog.cluster_backups.omissions import Omission
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow, Stage
+from catalog.cluster_backups.wording import some
+from catalog.strong_tables.archives import ITEMS_MOVED
+from catalog.tables.system_tables import is_system
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

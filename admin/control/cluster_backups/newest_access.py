@@ -8,9 +8,9 @@ from admin.control.cluster_backups.access_copy import service_names
 from admin.control.cluster_backups.choice import Source
 from admin.control.cluster_backups.saved_rows import parsed_rows
 from admin.control.cluster_backups.stored import COPY_VERSION, AccessCopy, CatalogCopy
-from datamodel.catalog.cluster_backups.identities import SavedIdentities
-from datamodel.catalog.cluster_backups.omissions import TABLE, Omission
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.cluster_backups.identities import SavedIdentities
+from catalog.cluster_backups.omissions import TABLE, Omission
+from catalog.kms.rows import KmsKey
 
 NOT_IN_STORE: Final = "it had neither recovery on nor a backup"
 NOT_IN_BACKUP: Final = "only a cluster backup keeps it, and none was made since it was created"

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Sequence
 
 from admin.control.cluster_backups.context import Refused
-from datamodel.catalog.access_rows import KeyringRow
-from datamodel.catalog.identities.rows import AccessKey, secret_context
+from catalog.access_rows import KeyringRow
+from catalog.identities.rows import AccessKey, secret_context
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked, SecretCipher, open_under
 from runtime.archive.formats import Damaged
 

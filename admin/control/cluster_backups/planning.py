@@ -36,23 +36,23 @@ from admin.control.cluster_backups.stored import (
     RestorePlan,
 )
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from datamodel.api.table_names import table_name_fault
-from datamodel.catalog.backups.jobs import why_no_archives
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.omissions import NAMESAKE, TABLE, Omission, kept
-from datamodel.catalog.cluster_backups.rows import (
+from catalog.backups.jobs import why_no_archives
+from catalog.backups.rows import BackupRow
+from catalog.cluster_backups.omissions import NAMESAKE, TABLE, Omission, kept
+from catalog.cluster_backups.rows import (
     ClusterBackupRow,
     RestoreOrderRow,
     Stage,
     restored_table_ids,
 )
-from datamodel.catalog.cluster_backups.strong_tables import ITEMS_ELSEWHERE, judged_source
-from datamodel.catalog.cluster_backups.wording import some, time_text
-from datamodel.catalog.job_kinds import RESTORE_ORDER
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.strong_tables.membership import shall_have_row
-from datamodel.catalog.strong_tables.settings import belong_together
+from catalog.cluster_backups.strong_tables import ITEMS_ELSEWHERE, judged_source
+from catalog.cluster_backups.wording import some, time_text
+from catalog.job_kinds import RESTORE_ORDER
+from catalog.json_rows import table_of_text
+from catalog.rows import TableRow
+from catalog.strong_tables.membership import shall_have_row
+from catalog.strong_tables.settings import belong_together
+from datamodel.api.table_names import table_name_fault
 from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher

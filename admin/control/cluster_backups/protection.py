@@ -6,11 +6,11 @@ from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.drafting import Request
 from admin.control.cluster_backups.stored import RestorePlan
 from admin.control.cluster_backups.targets import Origin, Target
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.cluster_backups.identities import saved_identities
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.tables.system_tables import users_tables
+from catalog.access_rows import AuthMode
+from catalog.cluster_backups.identities import saved_identities
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.json_rows import table_of_text
+from catalog.tables.system_tables import users_tables
 from runtime.archive.formats import listed_key
 from runtime.encryption.objects import PLAIN, EncryptedStore
 from runtime.encryption.store_keys import is_encrypting

@@ -23,14 +23,13 @@ from admin.control.cluster_backups.services import add_services, await_triggers
 from admin.control.cluster_backups.stored import PlannedTable, RestorePlan
 from admin.control.cluster_backups.table_keys import restored_key
 from admin.control.jobs import NotYet, Waits
-from datamodel.api.requests.backups import RestoreTableFromBackupInput
-from datamodel.catalog.alarms.rows import Account, AlarmRow
-from datamodel.catalog.backups.jobs import restore_job
-from datamodel.catalog.backups.overrides import table_request
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
-from datamodel.catalog.cluster_backups.identities import SavedIdentities, missing_rows
-from datamodel.catalog.cluster_backups.rows import RestoreOrderRow, Stage
-from datamodel.catalog.cluster_backups.settings import (
+from catalog.alarms.rows import Account, AlarmRow
+from catalog.backups.jobs import restore_job
+from catalog.backups.overrides import table_request
+from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
+from catalog.cluster_backups.identities import SavedIdentities, missing_rows
+from catalog.cluster_backups.rows import RestoreOrderRow, Stage
+from catalog.cluster_backups.settings import (
     Attachments,
     moved_insights,
     moved_policy,
@@ -39,25 +38,25 @@ from datamodel.catalog.cluster_backups.settings import (
     with_first_settings,
     with_last_settings,
 )
-from datamodel.catalog.cluster_backups.strong_tables import restored_replica
-from datamodel.catalog.identities.directory import Draft
-from datamodel.catalog.identities.rows import AccessKey
-from datamodel.catalog.identities.rules import check_storable
-from datamodel.catalog.insight_rows import InsightRow
-from datamodel.catalog.job_kinds import APPLY_RULES, Step
-from datamodel.catalog.jobs import change_jobs, new_stream, rules_job
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow, TableRow
-from datamodel.catalog.scaling.rows import TARGETS, ScalingRow, target_row
-from datamodel.catalog.stretch import Quarantine
-from datamodel.catalog.strong_tables.quarantine import confirmers, release_job, with_quarantine
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import table_arn
-from datamodel.catalog.tables.table_requests import new_table
+from catalog.cluster_backups.strong_tables import restored_replica
+from catalog.identities.directory import Draft
+from catalog.identities.rows import AccessKey
+from catalog.identities.rules import check_storable
+from catalog.insight_rows import InsightRow
+from catalog.job_kinds import APPLY_RULES, Step
+from catalog.jobs import change_jobs, new_stream, rules_job
+from catalog.json_rows import table_of_text
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow, TableRow
+from catalog.scaling.rows import TARGETS, ScalingRow, target_row
+from catalog.stretch import Quarantine
+from catalog.strong_tables.quarantine import confirmers, release_job, with_quarantine
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import table_arn
+from catalog.tables.table_requests import new_table
+from datamodel.api.requests.backups import RestoreTableFromBackupInput
 from datamodel.errors import DynamoDBError
 from datamodel.policies.moving import UnmovablePolicy
-from datamodel.services.alarms.backups import restoring
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
@@ -67,6 +66,7 @@ from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.history.table import HistoryUnavailable
 from runtime.objects.store import StoreError
+from services.alarms.backups import restoring
 
 LOADING_MAX: Final = 100
 """Maximum tables of one restore that exist and are not yet filled. The others wait without a row."""

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 import msgspec
 
-from datamodel.catalog.cluster_backups.omissions import Omission
-from datamodel.catalog.fates import FATES, InBackup
-from datamodel.catalog.identities.directory import Rows
-from datamodel.catalog.row_kinds import Row, RowT
-from datamodel.catalog.rows import BadRow
-from datamodel.catalog.stored_rows import parse_row, row_item
+from catalog.cluster_backups.omissions import Omission
+from catalog.fates import FATES, InBackup
+from catalog.identities.directory import Rows
+from catalog.row_kinds import Row, RowT
+from catalog.rows import BadRow
+from catalog.stored_rows import parse_row, row_item
 
 
 def saved_rows(catalog: Rows) -> tuple[bytes, ...]:

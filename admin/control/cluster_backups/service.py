@@ -10,7 +10,7 @@ from admin.control.cluster_backups import listings
 from admin.control.cluster_backups.composition import ClusterBackups
 from admin.control.cluster_backups.context import Malformed, NotFound, Refused
 from admin.control.cluster_backups.holdings import find_home, holdings_of
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from proto import admin_pb2
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.archive.formats import Damaged

@@ -13,31 +13,26 @@ from admin.control.cluster_backups.functions import FunctionPlanner, FunctionRes
 from admin.control.cluster_backups.saved_rows import ParsedRows, parsed_rows
 from admin.control.cluster_backups.stored import CatalogCopy, PlannedServices
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from datamodel.catalog.cluster_backups.dax import merged_dax
-from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
-from datamodel.catalog.cluster_backups.rows import RestoreOrderRow, restored_table_ids
-from datamodel.catalog.cluster_backups.triggers import (
+from catalog.cluster_backups.dax import merged_dax
+from catalog.cluster_backups.omissions import NAMESAKE, Omission
+from catalog.cluster_backups.rows import RestoreOrderRow, restored_table_ids
+from catalog.cluster_backups.triggers import (
     TableCopy,
     bound,
     disabled_note,
     planned_triggers,
     title_of,
 )
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.dax.rows import CONFIGURATION, DaxConfiguration
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.triggers.rows import (
-    DestinationRow,
-    MappingRow,
-    TriggerRow,
-    TriggerState,
-)
-from datamodel.services.triggers.mappings import MAPPINGS_MAX
+from catalog.cluster_backups.wording import some
+from catalog.dax.rows import CONFIGURATION, DaxConfiguration
+from catalog.stored_rows import row_key
+from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow, TriggerState
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.dashboards import SavedDashboard, add_dashboard, read_dashboards
+from services.triggers.mappings import MAPPINGS_MAX
 
 TRIGGERS_START_S: Final = 150.0
 """How long a restore waits for its enabled triggers. A destination whose service is away is tried for 120 s."""

@@ -16,16 +16,16 @@ import asyncio
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.backups.rows import Moment
-from datamodel.catalog.cluster_backups.identities import SavedIdentities
-from datamodel.catalog.cluster_backups.kms_keys import SavedKms
-from datamodel.catalog.cluster_backups.omissions import Omission
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.settings import Attachments
-from datamodel.catalog.dax.rows import DaxConfiguration
-from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
+from catalog.alarms.rows import AlarmRow
+from catalog.backups.rows import Moment
+from catalog.cluster_backups.identities import SavedIdentities
+from catalog.cluster_backups.kms_keys import SavedKms
+from catalog.cluster_backups.omissions import Omission
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.settings import Attachments
+from catalog.dax.rows import DaxConfiguration
+from catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
 from runtime.archive.formats import Damaged, encode_document
 from runtime.archive.listing import read_object
 from runtime.encryption.objects import KeyMissing

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import TypeAlias
 
-from datamodel.catalog.backups.recovery import has_begun
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.backups.recovery import has_begun
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.backups.verifications import VerificationRow
+from catalog.cluster_backups.rows import ClusterBackupRow
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

@@ -8,15 +8,15 @@ from admin.control.cluster_backups.choice import Source
 from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.stored import PlannedTable
 from admin.control.cluster_backups.targets import Target
-from datamodel.catalog.cluster_backups.kms_keys import SavedKms
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, Encryption, KeyName
+from catalog.cluster_backups.kms_keys import SavedKms
+from catalog.json_rows import table_of_text
+from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, Encryption, KeyName
 from datamodel.errors import DynamoDBError
-from datamodel.services.kms.errors import InvalidArn, NotFound
 from runtime.encryption.archived_keys import KeyedObject, keyed_object
 from runtime.encryption.key_service import KeyServiceAway, KeyServiceError
 from runtime.encryption.objects import KeyMissing
 from runtime.encryption.table_keys import TableKeys
+from services.kms.errors import InvalidArn, NotFound
 
 DEFAULT_KEY: Final = "default"
 """The value of `--kms-key` that gives a table no KMS key."""

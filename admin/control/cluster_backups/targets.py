@@ -6,10 +6,10 @@ from typing import Final
 from admin.control.cluster_backups.choice import Holdings
 from admin.control.cluster_backups.context import Refused
 from admin.control.cluster_backups.stored import AccessCopy, CatalogCopy
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.identities.directory import Directory
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.cluster_backups.omissions import NAMESAKE, Omission
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.identities.directory import Directory
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.table import HistoryTable

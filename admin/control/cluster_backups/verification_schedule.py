@@ -18,9 +18,9 @@ from admin.control.cluster_backups.verifying import Verifier
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.wording import UNREADABLE
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.backups.verifications import VerificationRow
+from catalog.cluster_backups.wording import UNREADABLE
 from datamodel.stored_times import is_in_future
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
 from runtime.objects.store import StoreError, StoreUnavailable

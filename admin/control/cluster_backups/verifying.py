@@ -24,14 +24,14 @@ from admin.control.cluster_backups.kms_keys import read_key_copies, read_restora
 from admin.control.cluster_backups.listings import shown_omissions
 from admin.control.cluster_backups.subjects import Subject, subject_key, subjects, title_of
 from admin.control.cluster_backups.targets import Origin, Remarks
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, row_name
-from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.omissions import kept
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import UNREADABLE, some
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.rows import ArchiveRow, BackupRow, Moment, row_name
+from catalog.backups.verifications import VerificationRow
+from catalog.cluster_backups.omissions import kept
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.wording import UNREADABLE, some
+from catalog.json_rows import table_of_text
+from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
+from catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import Damaged, ListedArchive, home_in, listed_key

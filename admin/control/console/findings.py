@@ -15,7 +15,7 @@ from admin.control.regions.restores import restore_notes
 from admin.control.regions.verdicts import FILLING, LEAVING, OUT_OF_SERVICE, REPAIRING, UP_TO_DATE
 from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
+from catalog.tables.system_tables import SUBJECTS, is_system
 from proto import admin_pb2
 from runtime.archive.identity import noted_store
 from runtime.cluster.catalog_view import CatalogView

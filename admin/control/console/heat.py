@@ -33,13 +33,13 @@ from admin.control.tables.heat_frames import (
     topic_of,
 )
 from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, KeyShares, fetch_key_shares
-from datamodel.catalog.tables.system_tables import is_system
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.system_tables import is_system
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share
-from datamodel.metrics.series import DAY_S, MINUTE_S
 from runtime.cluster.catalog import CatalogClient
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable, Record, time_key
+from services.metrics.series import DAY_S, MINUTE_S
 
 MEMORY_S: Final = 15 * MINUTE_S
 KEPT_S: Final = DAY_S

@@ -15,9 +15,9 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.status.cluster_status import job_progress
 from admin.control.tables.heat_frames import position_of
-from datamodel.catalog.job_kinds import JOB_KINDS, REPLACE_REPLICA, SPLIT
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.system_tables import SUBJECTS
+from catalog.job_kinds import JOB_KINDS, REPLACE_REPLICA, SPLIT
+from catalog.rows import JobRow
+from catalog.tables.system_tables import SUBJECTS
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import job_blocker

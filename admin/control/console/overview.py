@@ -11,7 +11,7 @@ from admin.control.node_reports import RATE_MIN, NodeSummary
 from admin.control.placing.order_names import LEFT
 from admin.control.status.cluster_status import node_states
 from admin.control.status.node_health import node_trouble
-from datamodel.catalog.tables.system_tables import users_tables
+from catalog.tables.system_tables import users_tables
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

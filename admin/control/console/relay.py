@@ -11,7 +11,7 @@ from msgspec import json, msgpack
 from admin.control.access.gate import SERVICE as ADMIN_SERVICE
 from admin.control.access.gate import AdminCall, Gate
 from admin.control.console.views import Views
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import (
     AccessDeniedError,
     DynamoDBError,

@@ -14,7 +14,7 @@ from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
 from admin.control.reconcilers import over_all_partitions, pause_after_all_partitions
 from admin.control.tables.key_shares import load_of
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.rows import CATALOG_GROUP, SYSTEM_TABLE_ID, NodeRow, PartitionRow
+from catalog.rows import CATALOG_GROUP, SYSTEM_TABLE_ID, NodeRow, PartitionRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient

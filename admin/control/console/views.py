@@ -19,7 +19,7 @@ from admin.control.status.long_work import long_work
 from admin.control.status.work_wording import share_of, show_work
 from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import fetch_backfills
-from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
+from catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.errors import ResourceNotFoundError, ValidationError
 from datamodel.signatures.verification import SKEW_S_MAX
 from runtime.audit.setup import AuditOptions

@@ -11,10 +11,10 @@ from admin.control.cluster_backups.subjects import (
     whole_verified_ms,
 )
 from admin.control.watching.limits import Usage, usages
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.strong_tables.troubles import Trouble
-from datamodel.catalog.tables.system_tables import users_tables
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.strong_tables.troubles import Trouble
+from catalog.tables.system_tables import users_tables
 from datamodel.stored_times import is_in_future
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView

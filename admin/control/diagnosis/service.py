@@ -8,7 +8,7 @@ from msgspec import json
 
 from admin.control.diagnosis.catalog_facts import catalog_facts
 from admin.control.diagnosis.examination import Examination, examine_processes
-from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
+from catalog.rows import ADMIN_LEASE, SettingRow
 from proto import admin_pb2
 from runtime.archive.identity import noted_store
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable

@@ -16,8 +16,8 @@ from google.protobuf.json_format import ParseDict
 
 from admin.control.access.gate import Gate
 from admin.control.features import AdminContext
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.tables.table_descriptions import table_arn
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.tables.table_descriptions import table_arn
 from datamodel.listings import page_of
 from proto import admin_pb2
 from runtime.inspection.asking import Inspection, NoAnswer, Process

@@ -9,7 +9,7 @@ from typing import Final
 
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeUnreachable
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.control_pb2 import ReplicaStatus
 
 PAUSES_S: Final = (0.0, 0.02, 0.1, 0.3)

@@ -16,9 +16,9 @@ from admin.control.encryption.reconciler import EncryptionReconciler
 from admin.control.encryption.states import disks_of, encryption_row, encryption_state
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, Waits
-from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.kms.encryption_rows import EncryptionRow
-from datamodel.catalog.rows import JobRow
+from catalog.access_rows import CLUSTER
+from catalog.kms.encryption_rows import EncryptionRow
+from catalog.rows import JobRow
 from proto import admin_pb2
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher

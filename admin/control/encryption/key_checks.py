@@ -30,10 +30,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from datamodel.catalog.kms.encryption_rows import TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, Encryption, KeyName
+from catalog.kms.encryption_rows import TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.rows import TableRow
+from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, Encryption, KeyName
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict, insert, update
 from runtime.encryption.key_pairs import public_key
 from runtime.encryption.key_service import KeyRefused, KeyServiceAway

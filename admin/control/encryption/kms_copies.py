@@ -14,9 +14,9 @@ from typing import Final
 from admin.control.backups.home import Home
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import ArchiveRow
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.backups.rows import ArchiveRow
+from catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
+from catalog.kms.rows import KmsKey
 from runtime.archive.formats import Damaged, encode_document, kms_copy_key
 from runtime.archive.identity import watch_identity
 from runtime.archive.listing import read_object

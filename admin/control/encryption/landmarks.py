@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from admin.control.cluster_backups.stored import manifest_key
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import some
+from catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.wording import some
 from runtime.archive.formats import home_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import NoSuchFolder, ObjectStore, StoreUnavailable

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.kms.rows import KmsKey
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.cluster.catalog import CatalogClient, WritePlan, unchanged, update

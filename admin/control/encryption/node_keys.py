@@ -6,7 +6,7 @@ from collections.abc import Iterable
 import msgspec
 
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto.wire.key_messages import KeyReport
 
 

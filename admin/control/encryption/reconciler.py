@@ -26,7 +26,7 @@ How a table's key changes
     settled     `is_settled`; `is_updating` is cleared               ENABLED; none for the default
 
 1. UpdateTable, in a router, tries the new KMS key, and stores it with `is_updating` (`changing_to` in
-   `datamodel.catalog.tables.encryption`). That is *requested*. A further UpdateTable of the key is refused until
+   `catalog.tables.encryption`). That is *requested*. A further UpdateTable of the key is refused until
    the change has ended.
 2. `KeyChecks` (`key_checks.py`) has the new KMS key wrap the table's secrets, or generates the table's first key
    pair, and stores the `TableKeysRow`. That is *converting*. If the new KMS key is refused at this step, the
@@ -98,18 +98,13 @@ from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.access_rows import KeyringRow
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
-from datamodel.catalog.job_kinds import RECOVER_TABLE
-from datamodel.catalog.kms.encryption_rows import (
-    SEVERAL_KEYS,
-    EncryptionRow,
-    TableKey,
-    TableKeysRow,
-)
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.rows import JobRow, NodeRow, TableRow
-from datamodel.catalog.tables.encryption import Encryption, naming_key
+from catalog.access_rows import KeyringRow
+from catalog.backups.rows import ArchiveRow, row_name
+from catalog.job_kinds import RECOVER_TABLE
+from catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKey, TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.rows import JobRow, NodeRow, TableRow
+from catalog.tables.encryption import Encryption, naming_key
 from proto.wire.key_messages import KeyOrder, KeyReport, TableOrder
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.cluster.catalog import insert, remove, update

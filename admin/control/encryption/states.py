@@ -5,10 +5,10 @@ from dataclasses import replace
 
 from admin.control.placing.drains import order_for
 from admin.control.placing.order_names import LEFT
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
-from datamodel.catalog.rows import NodeRow
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.cluster_backups.wording import some
+from catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
+from catalog.rows import NodeRow
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.store_keys import is_encrypting

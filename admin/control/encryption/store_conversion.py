@@ -30,7 +30,7 @@ from admin.control.encryption.landmarks import (
     landmarks,
     unmet,
 )
-from datamodel.catalog.kms.encryption_rows import TableKeysRow
+from catalog.kms.encryption_rows import TableKeysRow
 from runtime.archive.formats import Damaged, is_at_home, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import EncryptedStore, KeyMissing

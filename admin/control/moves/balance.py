@@ -20,7 +20,7 @@ from admin.control.placing.placement import LedGroup, Transfer
 from admin.control.placing.split_state import splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient
 

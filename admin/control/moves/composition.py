@@ -6,7 +6,7 @@ from admin.control.moves.balance import Balance
 from admin.control.moves.mover import Moves
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs
-from datamodel.catalog.job_kinds import JobKind
+from catalog.job_kinds import JobKind
 
 
 class MovesFeature(Feature):

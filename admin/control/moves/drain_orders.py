@@ -8,7 +8,7 @@ from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.order_names import DECOMMISSION, DRAIN
 from admin.control.placing.placement import Candidate
 from admin.control.placing.space import space_of
-from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow, node_key
+from catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow, node_key
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,

@@ -29,10 +29,8 @@ from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.job_kinds import (
-    REPLACE_REPLICA,
-)
-from datamodel.catalog.rows import (
+from catalog.job_kinds import REPLACE_REPLICA
+from catalog.rows import (
     BALANCING,
     CATALOG_GROUP,
     DRAINED_NODES,
@@ -42,7 +40,7 @@ from datamodel.catalog.rows import (
     SettingRow,
     setting_key,
 )
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.tables.system_tables import TOKENS_TABLE
 from proto import control_pb2
 from runtime.cluster.catalog import (
     CatalogClient,

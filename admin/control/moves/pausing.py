@@ -9,7 +9,7 @@ The order is a row of settings, so it outlasts restarts and binds whichever admi
 from typing import Final
 
 from admin.control.moves.drain_orders import ATTEMPTS_MAX
-from datamodel.catalog.rows import BALANCING, SettingRow
+from catalog.rows import BALANCING, SettingRow
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 from runtime.cluster.catalog_view import CatalogView
 

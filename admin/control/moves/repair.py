@@ -40,10 +40,8 @@ from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import Reconciler, over_all_partitions, pause_after_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.job_kinds import (
-    REPLACE_REPLICA,
-)
-from datamodel.catalog.rows import (
+from catalog.job_kinds import REPLACE_REPLICA
+from catalog.rows import (
     CATALOG_GROUP,
     JobRow,
     NodeRow,

@@ -40,12 +40,8 @@ from admin.control.placing.lost_disks import LostReplica, is_gone, with_replicas
 from admin.control.placing.placement import REPLICAS
 from admin.control.placing.space import Space, space_of
 from admin.control.placing.votes import why_not_promote
-from datamodel.catalog.job_kinds import (
-    REPLACE_REPLICA,
-    JobKind,
-    Step,
-)
-from datamodel.catalog.rows import (
+from catalog.job_kinds import REPLACE_REPLICA, JobKind, Step
+from catalog.rows import (
     CATALOG_GROUP,
     CATALOG_RANGE,
     FIRST_LATER_REPLICA_ID,

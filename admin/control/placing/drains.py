@@ -18,7 +18,7 @@ from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.order_names import DRAIN
 from admin.control.placing.placement import Candidate, replica_count
 from admin.control.placing.space import Fullness
-from datamodel.catalog.rows import DRAINED_NODES, SettingRow
+from catalog.rows import DRAINED_NODES, SettingRow
 from runtime.cluster.catalog_view import CatalogView
 
 

@@ -7,8 +7,8 @@ that covers hosts.
 
 from enum import StrEnum
 
-from datamodel.catalog.rows import NodeRow
-from datamodel.catalog.strong_tables.regions import is_one_process, stretch_regions
+from catalog.rows import NodeRow
+from catalog.strong_tables.regions import is_one_process, stretch_regions
 from runtime.cluster.catalog_view import CatalogView
 
 

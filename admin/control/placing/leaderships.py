@@ -19,7 +19,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.placing.placement import REST_UNITS_S, LedGroup, Transfer
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 
 FULL: Final = 0.75
 """Share of a core from which a node gives leaderships away. It divides a group only when it uses more."""

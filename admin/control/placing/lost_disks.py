@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from admin.control.placing.drains import node_name, order_for
 from admin.control.placing.order_names import LEFT
 from admin.control.placing.placement import SLACK, Candidate, Copyset
-from datamodel.catalog.rows import GIVEN_UP_DISKS, PartitionRow, ReplicaRow
+from catalog.rows import GIVEN_UP_DISKS, PartitionRow, ReplicaRow
 from runtime.cluster.catalog_view import CatalogView
 
 

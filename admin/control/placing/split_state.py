@@ -11,10 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from datamodel.catalog.job_kinds import (
-    SPLIT,
-)
-from datamodel.catalog.rows import (
+from catalog.job_kinds import SPLIT
+from catalog.rows import (
     REFUSED_SPLITS,
     VERSIONS_PER_JOB,
     JobRow,

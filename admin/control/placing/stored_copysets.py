@@ -22,7 +22,7 @@ from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.lost_disks import is_gone
 from admin.control.placing.placement import REPLICAS, Candidate, Copyset
-from datamodel.catalog.rows import COPYSETS, NodeRow, SettingRow
+from catalog.rows import COPYSETS, NodeRow, SettingRow
 from runtime.cluster.catalog_view import CatalogView
 
 FORMAT: Final = 1

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from admin.control.placing.failure_domains import voting_regions
 from admin.control.placing.placement import REPLICAS
-from datamodel.catalog.job_kinds import REPLACE_REPLICA, Step
-from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow, ReplicaRow
-from datamodel.catalog.strong_tables.regions import is_one_process
+from catalog.job_kinds import REPLACE_REPLICA, Step
+from catalog.rows import CATALOG_GROUP, PartitionRow, ReplicaRow
+from catalog.strong_tables.regions import is_one_process
 from proto.wire.places import ReplicaAddress
 from runtime.cluster.catalog_view import CatalogView
 

@@ -20,12 +20,12 @@ from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.repairs import with_repair_requested
-from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.migrations.m3_stale_copies import after_recovery
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.repairs import with_repair_requested
+from catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
+from catalog.jobs import change_jobs
+from catalog.migrations.m3_stale_copies import after_recovery
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import RowWrite, insert, remove, update
 
 

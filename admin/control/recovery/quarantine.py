@@ -1,4 +1,4 @@
-"""Ends the quarantine of recovered and restored tables (`datamodel.catalog.strong_tables.quarantine`).
+"""Ends the quarantine of recovered and restored tables (`catalog.strong_tables.quarantine`).
 
 The stretch cluster never calls a region. So a region's admin does the comparing in both directions: its job asks
 the stretch cluster about a table of its own, and its reconciler confirms the stretch cluster's tables.
@@ -18,19 +18,14 @@ from admin.control.reconcilers import Reconciler
 from admin.control.recovery.strong_tables import INTERVAL_S, RETRY_S
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, Step
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.rows import CATALOG_GROUP, JobRow, StreamRow, TableRow, streams_range
-from datamodel.catalog.strong_tables.quarantine import (
-    awaited,
-    confirmed,
-    why_unconfirmed,
-    with_quarantine,
-)
-from datamodel.catalog.strong_tables.regions import STRETCH
-from datamodel.catalog.strong_tables.set_back import has_region_gone_back, has_stretch_gone_back
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.strong_tables.streams import next_recording
+from catalog.job_kinds import MAKE_REGIONAL, Step
+from catalog.jobs import rules_job
+from catalog.rows import CATALOG_GROUP, JobRow, StreamRow, TableRow, streams_range
+from catalog.strong_tables.quarantine import awaited, confirmed, why_unconfirmed, with_quarantine
+from catalog.strong_tables.regions import STRETCH
+from catalog.strong_tables.set_back import has_region_gone_back, has_stretch_gone_back
+from catalog.strong_tables.settings import belong_together
+from catalog.strong_tables.streams import next_recording
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert, remove, update
 from runtime.cluster.stretch import StretchConnection
 

@@ -6,7 +6,7 @@
                                Routers refuse the table meanwhile (`router.routing.locations`).
     the stretch one went back  its table has old items. It is ended again, and the other regions drop their rows.
 
-`datamodel.catalog.strong_tables.set_back` tells the two apart.
+`catalog.strong_tables.set_back` tells the two apart.
 """
 
 import logging
@@ -16,11 +16,11 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.rows import JobRow, TableRow
-from datamodel.catalog.strong_tables.conversions import conversion_job, with_fence
-from datamodel.catalog.strong_tables.set_back import has_region_gone_back, has_stretch_gone_back
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
+from catalog.jobs import rules_job
+from catalog.rows import JobRow, TableRow
+from catalog.strong_tables.conversions import conversion_job, with_fence
+from catalog.strong_tables.set_back import has_region_gone_back, has_stretch_gone_back
 from runtime.cluster.catalog import CatalogClient, insert, update
 from runtime.cluster.stretch import StretchConnection
 

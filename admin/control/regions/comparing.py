@@ -26,8 +26,8 @@ from typing import Any, Final, Protocol
 from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from admin.control.regions.survey import ReplicaSurvey
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.regions import region_number
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
 from datamodel.items.shown_keys import shown_key
 from proto import admin_pb2, replication_pb2

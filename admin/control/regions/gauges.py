@@ -10,7 +10,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.regions.survey import ReplicaSurvey
 from admin.control.regions.verdicts import WORST_FIRST
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import TableRow
+from catalog.rows import TableRow
 from proto.admin_pb2 import ReplicaVerdict
 from runtime.cluster.catalog import CatalogClient
 

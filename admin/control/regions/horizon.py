@@ -16,17 +16,17 @@ from admin.control.features import AdminContext
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import (
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import (
     WAIVED_FROM,
     epoch_of,
     horizon_us,
     with_horizon,
     with_repair_requested,
 )
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import TableRow
+from catalog.jobs import change_jobs
+from catalog.regions import Replication
+from catalog.rows import TableRow
 from proto.replication_pb2 import Proof
 from runtime.cluster.catalog import WriteConflict, insert, update
 from runtime.cluster.proofs import read_proof

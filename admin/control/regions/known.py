@@ -15,8 +15,8 @@ import grpc
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.verdicts import FILLING, STRANDED
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.members import Event, State
-from datamodel.catalog.global_tables.membership import (
+from catalog.global_tables.members import Event, State
+from catalog.global_tables.membership import (
     is_stranded,
     other_members,
     own_member,
@@ -24,12 +24,12 @@ from datamodel.catalog.global_tables.membership import (
     sources,
     with_event,
 )
-from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
-from datamodel.catalog.global_tables.repairs import with_loss_accepted, with_repair_requested
-from datamodel.catalog.migrations.m1_members import after_departures
-from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
-from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.next_steps import is_alone, standing_order
+from catalog.global_tables.repairs import with_loss_accepted, with_repair_requested
+from catalog.migrations.m1_members import after_departures
+from catalog.regions import have_numbers_of_their_own, is_region_name
+from catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
+from catalog.tables.table_descriptions import TableDescription
 from proto import replication_pb2, replication_pb2_grpc
 from runtime.cluster.catalog import (
     CatalogClient,

@@ -6,9 +6,9 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.locked_replicas import with_own_lock
-from datamodel.catalog.jobs import sharing_job
-from datamodel.catalog.rows import TableRow
+from catalog.global_tables.locked_replicas import with_own_lock
+from catalog.jobs import sharing_job
+from catalog.rows import TableRow
 from runtime.cluster.catalog import CatalogClient, insert, update
 
 INTERVAL_S: Final = 10.0

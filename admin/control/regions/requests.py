@@ -1,4 +1,4 @@
-"""Requests repairs of global tables at the signs that `datamodel.catalog.global_tables.restarts` lists."""
+"""Requests repairs of global tables at the signs that `catalog.global_tables.restarts` lists."""
 
 import logging
 from collections.abc import Callable
@@ -7,16 +7,16 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.repairs import with_repair_requested
-from datamodel.catalog.global_tables.restarts import (
+from catalog.global_tables.repairs import with_repair_requested
+from catalog.global_tables.restarts import (
     COMPARED,
     STARTS,
     count_starts,
     has_restarted,
     silence_cause,
 )
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.rows import REGIONS, SettingRow, TableRow
+from catalog.jobs import change_jobs
+from catalog.rows import REGIONS, SettingRow, TableRow
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.proofs import read_proof

@@ -4,15 +4,8 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from datamodel.catalog.global_tables.watching import (
-    OLDER,
-    TAKEN_OVER,
-    Settings,
-    Watch,
-    Watched,
-    states,
-)
-from datamodel.catalog.rows import REGIONS, SettingRow
+from catalog.global_tables.watching import OLDER, TAKEN_OVER, Settings, Watch, Watched, states
+from catalog.rows import REGIONS, SettingRow
 from proto.admin_pb2 import ReplicaVerdict
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WritePlan, insert, update
 from runtime.cluster.copies import is_copy, stands_apart

@@ -7,12 +7,12 @@ from typing import Final
 from admin.control.regions.restores import restore_notes, stage_of
 from admin.control.regions.survey import ReplicaSurvey
 from admin.control.regions.verdicts import FILLING, OUT_OF_SERVICE, REPAIRING
-from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.global_tables.shared_settings import overruled_changes
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.rows import REGIONS
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.locked_replicas import lock_in
+from catalog.global_tables.shared_settings import overruled_changes
+from catalog.global_tables.waiting import waiting_reason
+from catalog.rows import REGIONS
+from catalog.strong_tables.regions import stretch_regions
+from catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from proto.wire.messages import Answer, Stats, StatsReply
 from runtime.cluster.catalog import CatalogClient

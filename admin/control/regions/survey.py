@@ -21,9 +21,9 @@ from admin.control.regions.verdicts import (
     judged_members,
 )
 from admin.control.regions.watermarks import watermark_of
-from datamodel.catalog.global_tables.repairs import with_old_items_admitted, with_repair_requested
-from datamodel.catalog.global_tables.watching import disagreements
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.repairs import with_old_items_admitted, with_repair_requested
+from catalog.global_tables.watching import disagreements
+from catalog.tables.table_descriptions import TableDescription
 from proto.admin_pb2 import ReplicaVerdict
 from proto.replication_pb2 import Proof
 from proto.wire.archive_messages import Watermark

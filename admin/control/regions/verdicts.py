@@ -11,10 +11,10 @@ Once deletions are forgotten, a replica can also have too much. So the others mu
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
-from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.global_tables.members import Member, State, members_of
-from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.regions import Replication
+from catalog.global_tables.locked_replicas import lock_in
+from catalog.global_tables.members import Member, State, members_of
+from catalog.global_tables.repairs import horizon_us
+from catalog.regions import Replication
 from datamodel.plurals import counted
 from proto.admin_pb2 import ReplicaVerdict
 from proto.replication_pb2 import Proof

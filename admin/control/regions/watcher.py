@@ -1,6 +1,6 @@
 """Sends heartbeats to the other regions, and exchanges the settings of the tables that differ there.
 
-`datamodel.catalog.global_tables.watching` has the rules. A region's heartbeat and its exchanges are tasks of their
+`catalog.global_tables.watching` has the rules. A region's heartbeat and its exchanges are tasks of their
 own, so that a silent region holds up no other, and slow exchanges hold up no heartbeat.
 """
 
@@ -17,9 +17,9 @@ from admin.control.peers import Peers
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.requests import request_repair
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.membership import live_members
-from datamodel.catalog.global_tables.shared_settings import settings_digest
-from datamodel.catalog.global_tables.watching import (
+from catalog.global_tables.membership import live_members
+from catalog.global_tables.shared_settings import settings_digest
+from catalog.global_tables.watching import (
     BEAT_S,
     DISAGREED,
     OLDER,
@@ -29,8 +29,8 @@ from datamodel.catalog.global_tables.watching import (
     next_row,
     state_of,
 )
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import SettingRow, TableRow
+from catalog.regions import Replication
+from catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import (
     CatalogClient,

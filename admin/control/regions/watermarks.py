@@ -3,10 +3,10 @@
 from typing import Final
 
 from admin.control.regions.verdicts import Answers, judge
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import last_request_ms
-from datamodel.catalog.global_tables.watching import Settings, Watch, states
-from datamodel.catalog.regions import Replication
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import last_request_ms
+from catalog.global_tables.watching import Settings, Watch, states
+from catalog.regions import Replication
 from proto.replication_pb2 import Proof
 from proto.wire.archive_messages import Watermark
 

@@ -2,7 +2,7 @@
 
 from admin.control.features import AdminContext, Feature
 from admin.control.scaling.scaler import Scaler
-from datamodel.catalog.tables.throughput_changes import ChangeLimits
+from catalog.tables.throughput_changes import ChangeLimits
 
 
 class ScalingFeature(Feature):

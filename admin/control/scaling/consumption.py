@@ -6,10 +6,10 @@ from typing import Final
 
 from admin.control.nodes import leaders
 from admin.control.splits.choice import Place as Part
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.scaling.targets import Side
-from datamodel.services.scaling.tracking import MINUTES_IN
+from catalog.rows import PartitionRow
+from catalog.scaling.targets import Side
 from proto import control_pb2
+from services.scaling.tracking import MINUTES_IN
 
 MINUTE_MS: Final = 60_000
 SAMPLES_MIN: Final = 3

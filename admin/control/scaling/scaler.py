@@ -24,12 +24,12 @@ from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.scaling.consumption import MINUTE_MS, ConsumptionHistory, served_units
 from admin.control.schedule import Schedule
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.global_tables.shared_settings import noted
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.scaling import activities
-from datamodel.catalog.scaling.activities import Activity
-from datamodel.catalog.scaling.rows import (
+from catalog.alarms.rows import AlarmRow
+from catalog.global_tables.shared_settings import noted
+from catalog.jobs import change_jobs
+from catalog.scaling import activities
+from catalog.scaling.activities import Activity
+from catalog.scaling.rows import (
     ACTIVITIES,
     TARGETS,
     ScalingRow,
@@ -38,13 +38,10 @@ from datamodel.catalog.scaling.rows import (
     read_target,
     target_row,
 )
-from datamodel.catalog.scaling.targets import Place, ScalableTarget
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.throughput_changes import ChangeLimits, next_decrease_ms
+from catalog.scaling.targets import Place, ScalableTarget
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.throughput_changes import ChangeLimits, next_decrease_ms
 from datamodel.errors import DynamoDBError, ResourceInUseError
-from datamodel.services.scaling.capacity import capacity_of, part_of, with_capacity
-from datamodel.services.scaling.scheduled_actions import act, due_actions
-from datamodel.services.scaling.tracking import Decision, decide, decide_on_alarm
 from runtime.cluster.catalog import (
     CatalogClient,
     RowWrite,
@@ -53,6 +50,9 @@ from runtime.cluster.catalog import (
     remove,
     update,
 )
+from services.scaling.capacity import capacity_of, part_of, with_capacity
+from services.scaling.scheduled_actions import act, due_actions
+from services.scaling.tracking import Decision, decide, decide_on_alarm
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from admin.control.nodes import StorageNodes
 from admin.control.scrubs.replicas import PARTITIONS_MAX, ask_leader
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from admin.control.nodes import NodeUnreachable, StorageNodes, fetch_statuses, leading_nodes
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.rows import CATALOG_GROUP, NodeRow
+from catalog.rows import CATALOG_GROUP, NodeRow
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

@@ -5,7 +5,7 @@ from admin.control.jobs import Handler
 from admin.control.splits.choice import SplitLimits
 from admin.control.splits.split_jobs import SplitJobs
 from admin.control.splits.splitter import Splits
-from datamodel.catalog.job_kinds import JobKind
+from catalog.job_kinds import JobKind
 
 
 class SplitsFeature(Feature):

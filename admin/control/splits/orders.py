@@ -2,7 +2,7 @@
 
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.splits.split_jobs import leave_split
-from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
+from catalog.rows import CATALOG_GROUP, PartitionRow
 from datamodel.items.key_encoding import middle_bound
 from proto import admin_pb2
 from runtime.cluster.catalog import CatalogClient

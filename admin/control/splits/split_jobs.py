@@ -38,12 +38,8 @@ from admin.control.placing.split_state import SplitRefusal, new_job, with_refusa
 from admin.control.splits.choice import SPLITS_MAX, SPLITS_PER_NODE
 from admin.control.tables.group_numbers import write_with_groups
 from admin.control.tables.partition_owners import is_established
-from datamodel.catalog.job_kinds import (
-    SPLIT,
-    JobKind,
-    Step,
-)
-from datamodel.catalog.rows import (
+from catalog.job_kinds import SPLIT, JobKind, Step
+from catalog.rows import (
     REFUSED_SPLITS,
     JobRow,
     NodeRow,

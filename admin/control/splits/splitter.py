@@ -30,11 +30,9 @@ from admin.control.splits.choice import (
 from admin.control.splits.split_jobs import leave_split
 from admin.control.tables.partition_owners import is_established
 from admin.control.tables.table_jobs import wanted_partitions
-from datamodel.catalog.job_kinds import (
-    REPLACE_REPLICA,
-)
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.job_kinds import REPLACE_REPLICA
+from catalog.rows import PartitionRow
+from catalog.tables.system_tables import TOKENS_TABLE
 from datamodel.items.key_encoding import hash_share, middle_bound
 from datamodel.items.vectors import row_bytes
 from proto import control_pb2

@@ -14,22 +14,12 @@ from admin.control.status.node_health import node_trouble
 from admin.control.status.placement_notes import lone_region_notes, placement_notes, zone_notes
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.job_kinds import (
-    CREATE_INDEX,
-    REPLACE_REPLICA,
-    SPLIT,
-)
-from datamodel.catalog.rows import (
-    ADMIN_LEASE,
-    CATALOG_GROUP,
-    CATALOG_RANGE,
-    SYSTEM_TABLE_ID,
-    JobRow,
-)
-from datamodel.catalog.strong_tables.quarantine import release_blocker
-from datamodel.catalog.tables.system_tables import is_system
-from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn
+from catalog.global_tables.waiting import waiting_reason
+from catalog.job_kinds import CREATE_INDEX, REPLACE_REPLICA, SPLIT
+from catalog.rows import ADMIN_LEASE, CATALOG_GROUP, CATALOG_RANGE, SYSTEM_TABLE_ID, JobRow
+from catalog.strong_tables.quarantine import release_blocker
+from catalog.tables.system_tables import is_system
+from catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn
 from proto import admin_pb2, control_pb2
 from proto.wire.places import ReplicaAddress
 from runtime.cluster.catalog_view import CatalogView

@@ -7,9 +7,9 @@ from admin.control.moves.holdings import Placed, count_strays, holders, measure
 from admin.control.moves.pausing import is_balancing_paused
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.stored_copysets import plan_copysets
-from datamodel.catalog.job_kinds import REPLACE_REPLICA
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.job_kinds import REPLACE_REPLICA
+from catalog.rows import CATALOG_GROUP
+from catalog.tables.system_tables import TOKENS_TABLE
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView
 

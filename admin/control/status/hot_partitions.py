@@ -14,8 +14,8 @@ from admin.control.tables.key_shares import (
     fetch_key_shares,
     load_of,
 )
-from datamodel.catalog.rows import CATALOG_SCHEMA, SYSTEM_TABLE_ID
-from datamodel.catalog.tables.system_tables import is_system
+from catalog.rows import CATALOG_SCHEMA, SYSTEM_TABLE_ID
+from catalog.tables.system_tables import is_system
 from datamodel.items.key_encoding import hashed_part
 from datamodel.items.shown_keys import partition_key_attributes, shown_key
 from proto import admin_pb2

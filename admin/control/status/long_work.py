@@ -13,14 +13,8 @@ from admin.control.placing.drains import node_name
 from admin.control.placing.lost_disks import is_gone
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.job_kinds import (
-    CREATE_INDEX,
-    IMPORT_TABLE,
-    REPLACE_REPLICA,
-    RESTORE_TABLE,
-    Step,
-)
-from datamodel.catalog.rows import JobRow
+from catalog.job_kinds import CREATE_INDEX, IMPORT_TABLE, REPLACE_REPLICA, RESTORE_TABLE, Step
+from catalog.rows import JobRow
 from proto.admin_pb2 import Work
 from proto.control_pb2 import NodeStatusResponse, Progress
 from runtime.cluster.catalog_view import CatalogView

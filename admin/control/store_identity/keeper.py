@@ -21,7 +21,7 @@ from admin.control.encryption.landmarks import Landmark, is_shown, landmarks
 from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import BACKUP_STORE, SettingRow
+from catalog.rows import BACKUP_STORE, SettingRow
 from runtime.archive.formats import is_at_home
 from runtime.archive.identity import (
     MARKER_TEXT,

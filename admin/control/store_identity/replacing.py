@@ -16,9 +16,9 @@ from admin.control.cluster_backups.context import NotFound, Refused
 from admin.control.cluster_backups.stored import manifest_key
 from admin.control.encryption.landmarks import Landmark, is_shown, landmarks
 from admin.control.store_identity.keeper import StoreKeeper
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.rows import BACKUP_STORE, SettingRow
+from catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.rows import BACKUP_STORE, SettingRow
 from proto import admin_pb2
 from runtime.cluster.catalog import (
     CatalogClient,

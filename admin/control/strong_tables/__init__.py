@@ -1,4 +1,4 @@
-"""An admin's part in strong tables. `datamodel.catalog.stretch` explains their rows: read it first.
+"""An admin's part in strong tables. `catalog.stretch` explains their rows: read it first.
 
 founding.py    in the stretch cluster: stores its regions
 replacing.py   in the stretch cluster: gives a region's place to another

@@ -11,9 +11,9 @@ from admin.control.strong_tables.members import MemberReconciler
 from admin.control.strong_tables.state import StretchGauges
 from admin.control.strong_tables.streams import ReplicaStreamReconciler
 from admin.control.tables.composition import TablesFeature
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
-from datamodel.catalog.rows import JobRow, SettingRow
-from datamodel.catalog.strong_tables.regions import HAS_STRETCH, stretch_setting
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
+from catalog.rows import JobRow, SettingRow
+from catalog.strong_tables.regions import HAS_STRETCH, stretch_setting
 
 
 class StrongTablesFeature(Feature):

@@ -4,7 +4,7 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import SettingRow
+from catalog.rows import SettingRow
 from runtime.cluster.catalog import CatalogClient, insert
 
 INTERVAL_S: Final = 0.1

@@ -1,6 +1,6 @@
 """Keeps a region's replica rows in step with the stretch cluster, and confirms there what the region has done.
 
-`datamodel.catalog.strong_tables.membership` decides. This module reads and writes, always in the same order: first
+`catalog.strong_tables.membership` decides. This module reads and writes, always in the same order: first
 the row that it may write, then the other catalog's. The write is conditional on the first, so what it rests on is
 at least as new as the row that it replaces, even if this admin has lost its lease meanwhile.
 """
@@ -13,17 +13,13 @@ from uuid import UUID
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.job_kinds import APPLY_RULES, DELETE_TABLE, MAKE_REGIONAL, MAKE_STRONG
-from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
-from datamodel.catalog.strong_tables.conversions import conversion_job
-from datamodel.catalog.strong_tables.membership import (
-    lacks_row,
-    next_replica_row,
-    next_stretch_row,
-)
-from datamodel.catalog.strong_tables.settings import new_replica_row
-from datamodel.catalog.strong_tables.streams import AWAITS_DESTINATIONS
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import APPLY_RULES, DELETE_TABLE, MAKE_REGIONAL, MAKE_STRONG
+from catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
+from catalog.strong_tables.conversions import conversion_job
+from catalog.strong_tables.membership import lacks_row, next_replica_row, next_stretch_row
+from catalog.strong_tables.settings import new_replica_row
+from catalog.strong_tables.streams import AWAITS_DESTINATIONS
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 from runtime.cluster.new_tables import numbered
 from runtime.cluster.stretch import StretchConnection

@@ -17,12 +17,12 @@ from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.order_names import DECOMMISSION, LEFT
-from datamodel.catalog.job_kinds import DELETE_TABLE
-from datamodel.catalog.rows import SettingRow
-from datamodel.catalog.strong_tables.archives import staging_prefix
-from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions, stretch_setting
-from datamodel.catalog.strong_tables.replacing import with_region_replaced
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import DELETE_TABLE
+from catalog.rows import SettingRow
+from catalog.strong_tables.archives import staging_prefix
+from catalog.strong_tables.regions import STRETCH, stretch_regions, stretch_setting
+from catalog.strong_tables.replacing import with_region_replaced
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 from runtime.time_bounds import DEADLINE_S
 

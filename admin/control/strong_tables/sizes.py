@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterable
 
 from admin.control.tables.backfills import CALLS_MAX, STATS_TIMEOUT_S
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from proto.wire.messages import Stats, StatsReply
 from runtime.cluster.stretch import StretchConnection
 

@@ -7,9 +7,9 @@ from prometheus_client import CollectorRegistry, Gauge
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import SettingRow
-from datamodel.catalog.strong_tables.regions import STRETCH, is_one_process, stretch_regions
-from datamodel.catalog.strong_tables.troubles import (
+from catalog.rows import SettingRow
+from catalog.strong_tables.regions import STRETCH, is_one_process, stretch_regions
+from catalog.strong_tables.troubles import (
     APART,
     NO_FLAG,
     UNREACHABLE,

@@ -1,6 +1,6 @@
 """Has the stretch cluster record the streams of a region's replica rows, and gives them their statuses.
 
-`datamodel.catalog.strong_tables.streams` decides. As in `members.py`, the row that may be written is read first,
+`catalog.strong_tables.streams` decides. As in `members.py`, the row that may be written is read first,
 so a write never rests on anything older than the row that it replaces.
 """
 
@@ -11,10 +11,10 @@ from typing import Final
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.members import RETRY_S
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.rows import StreamRow, stream_key, streams_range
-from datamodel.catalog.strong_tables.streams import next_recording, next_stream_row
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.jobs import rules_job
+from catalog.rows import StreamRow, stream_key, streams_range
+from catalog.strong_tables.streams import next_recording, next_stream_row
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert, update
 from runtime.cluster.stretch import StretchConnection
 

@@ -12,7 +12,7 @@ from admin.control.tables.settings_jobs import SettingsJobs, SettingsReconciler
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
 from admin.control.tables.throughput_use import ThroughputUseReconciler
-from datamodel.catalog.job_kinds import JobKind
+from catalog.job_kinds import JobKind
 from runtime.triggers.store import TriggerStore
 
 

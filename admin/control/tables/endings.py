@@ -18,7 +18,7 @@ from admin.control.jobs import NotYet
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses
 from admin.control.placing.lost_disks import is_gone
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from proto import control_pb2
 from proto.wire.feed_messages import HIDDEN, TableRules
 from runtime.cluster.catalog import CatalogClient

@@ -8,11 +8,11 @@ import msgspec
 
 from admin.control.jobs import NotYet
 from admin.control.peers import Peers
-from datamodel.catalog.global_tables.members import Member
-from datamodel.catalog.global_tables.membership import heard, replication_of
-from datamodel.catalog.migrations.m4_peers import may_exchange
-from datamodel.catalog.stored_rows import row_item
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import Member
+from catalog.global_tables.membership import heard, replication_of
+from catalog.migrations.m4_peers import may_exchange
+from catalog.stored_rows import row_item
+from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, Proof
 from runtime.cluster.catalog import CatalogClient, WritePlan
 from runtime.cluster.client import ClusterClient

@@ -11,7 +11,7 @@ partition with such a number would be born with their items, so numbers that nod
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from datamodel.catalog.rows import FIRST_USER_GROUP, NEXT_GROUP_ID, SettingRow
+from catalog.rows import FIRST_USER_GROUP, NEXT_GROUP_ID, SettingRow
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 
 ATTEMPTS_MAX: Final = 30

@@ -17,8 +17,8 @@ from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
 from admin.control.tables.key_shares import NO_SHARES, KeyShares, by_partition_key, load_of
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item
 from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE, hash_share
 from datamodel.items.shown_keys import key_attributes, partition_key_attributes

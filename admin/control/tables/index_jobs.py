@@ -20,15 +20,10 @@ from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.tables.backfills import STATS_TIMEOUT_S, backfill, is_filled
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.table_jobs import index_partitions
-from datamodel.catalog.job_kinds import (
-    CREATE_INDEX,
-    DELETE_INDEX,
-    JobKind,
-    Step,
-)
-from datamodel.catalog.rows import JobRow, PartitionRow
-from datamodel.catalog.tables.global_index_updates import with_indexes
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import CREATE_INDEX, DELETE_INDEX, JobKind, Step
+from catalog.rows import JobRow, PartitionRow
+from catalog.tables.global_index_updates import with_indexes
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from proto.wire.messages import Stats, StatsReply
 from runtime.cluster.catalog import CatalogClient, remove, update

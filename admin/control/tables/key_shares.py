@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from admin.control.nodes import StorageNodes, fetch_statuses
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from datamodel.items.key_encoding import hashed_part
 from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
 from proto import control_pb2

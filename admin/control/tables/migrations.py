@@ -1,4 +1,4 @@
-"""Runs the steps of `datamodel.catalog.migrations` whenever a row has an old form.
+"""Runs the steps of `catalog.migrations` whenever a row has an old form.
 
 Such rows appear at the first start of this release, and after a restore or a recovery that goes back to their time.
 """
@@ -13,33 +13,15 @@ from admin.control.jobs import Handler, NotYet
 from admin.control.peers import Peers
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.members import Event
-from datamodel.catalog.global_tables.membership import (
-    live_members,
-    own_member,
-    replication_of,
-    with_event,
-)
-from datamodel.catalog.global_tables.watching import (
-    WATCH,
-    WATCHED,
-    Watch,
-    Watched,
-    state_of,
-    states,
-)
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.migrations import (
-    m1_members,
-    m2_jobs,
-    m3_stale_copies,
-    m4_peers,
-    m5_shard_ids,
-)
-from datamodel.catalog.migrations.departures import has_given_up, unmigrated_peers
-from datamodel.catalog.migrations.m6_zips import OLD_ZIPS
-from datamodel.catalog.rows import JobRow, SettingRow, TableRow
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
+from catalog.global_tables.members import Event
+from catalog.global_tables.membership import live_members, own_member, replication_of, with_event
+from catalog.global_tables.watching import WATCH, WATCHED, Watch, Watched, state_of, states
+from catalog.jobs import rules_job
+from catalog.migrations import m1_members, m2_jobs, m3_stale_copies, m4_peers, m5_shard_ids
+from catalog.migrations.departures import has_given_up, unmigrated_peers
+from catalog.migrations.m6_zips import OLD_ZIPS
+from catalog.rows import JobRow, SettingRow, TableRow
+from catalog.tables.system_tables import TRIGGERS_TABLE
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert, remove, update
 from runtime.cluster.members import member_writes
 from runtime.history.table import HistoryUnavailable

@@ -9,9 +9,9 @@ The partitions that a conversion loads are repaired and split once they are open
 in its home region are repaired for the sake of their stream, but not split.
 """
 
-from datamodel.catalog.job_kinds import DELETE_TABLE, Step
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import DELETE_TABLE, Step
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog_view import CatalogView
 
 

@@ -35,17 +35,9 @@ from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import over_all_partitions
 from admin.control.tables.endings import Endings
 from admin.control.tables.group_numbers import write_with_groups
-from datamodel.catalog.job_kinds import (
-    Step,
-)
-from datamodel.catalog.rows import (
-    CATALOG_GROUP,
-    JobRow,
-    NodeRow,
-    PartitionRow,
-    ReplicaRow,
-)
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import Step
+from catalog.rows import CATALOG_GROUP, JobRow, NodeRow, PartitionRow, ReplicaRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import partition_bounds
 from proto import control_pb2
 from proto.wire.messages import Stats, StatsReply

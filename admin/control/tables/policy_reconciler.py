@@ -7,8 +7,8 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import stream_key
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import stream_key
 from runtime.cluster.catalog import CatalogClient, remove
 
 INTERVAL_S: Final = 30.0

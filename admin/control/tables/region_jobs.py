@@ -21,16 +21,16 @@ from admin.control.tables.exchanges import Answer, Exchanges
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.settings_jobs import is_outdone
 from admin.control.tables.table_jobs import TableJobs
-from datamodel.catalog.global_tables.disassociation import why_it_stays
-from datamodel.catalog.global_tables.members import Event, State
-from datamodel.catalog.global_tables.membership import (
+from catalog.global_tables.disassociation import why_it_stays
+from catalog.global_tables.members import Event, State
+from catalog.global_tables.membership import (
     live_members,
     other_members,
     own_member,
     replication_of,
     with_event,
 )
-from datamodel.catalog.global_tables.next_steps import (
+from catalog.global_tables.next_steps import (
     Action,
     Order,
     Report,
@@ -38,19 +38,14 @@ from datamodel.catalog.global_tables.next_steps import (
     next_step,
     standing_order,
 )
-from datamodel.catalog.global_tables.repairs import epoch_of, with_handover_requested
-from datamodel.catalog.global_tables.waiting import (
-    CLOSING,
-    IS_DROP,
-    waiting_reason,
-    with_waiting_reason,
-)
-from datamodel.catalog.global_tables.watching import Watch, states
-from datamodel.catalog.job_kinds import DELETE_TABLE, DISASSOCIATE, REPLICATE, JobKind
-from datamodel.catalog.jobs import ending_stream
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.repairs import epoch_of, with_handover_requested
+from catalog.global_tables.waiting import CLOSING, IS_DROP, waiting_reason, with_waiting_reason
+from catalog.global_tables.watching import Watch, states
+from catalog.job_kinds import DELETE_TABLE, DISASSOCIATE, REPLICATE, JobKind
+from catalog.jobs import ending_stream
+from catalog.regions import Replication
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import Proof
 from runtime.cluster.catalog import CatalogClient, insert, remove, update
 from runtime.cluster.members import member_writes

@@ -18,11 +18,11 @@ from admin.control.jobs import Handler, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.tables.exchanges import Exchanges
-from datamodel.catalog.global_tables.membership import live_members
-from datamodel.catalog.global_tables.shared_settings import aligned, is_aligned, overruled_changes
-from datamodel.catalog.job_kinds import SHARE_SETTINGS, JobKind
-from datamodel.catalog.jobs import change_jobs, sharing_job, sharing_prefix
-from datamodel.catalog.rows import JobRow, jobs_range
+from catalog.global_tables.membership import live_members
+from catalog.global_tables.shared_settings import aligned, is_aligned, overruled_changes
+from catalog.job_kinds import SHARE_SETTINGS, JobKind
+from catalog.jobs import change_jobs, sharing_job, sharing_prefix
+from catalog.rows import JobRow, jobs_range
 from runtime.cluster.catalog import CatalogClient, insert, remove, update
 
 log = logging.getLogger(__name__)

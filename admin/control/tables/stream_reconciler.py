@@ -10,11 +10,9 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.job_kinds import (
-    DELETE_TABLE,
-)
-from datamodel.catalog.rows import StreamRow, streams_range
-from datamodel.catalog.triggers.rows import MappingRow, TriggerState, needs_stream
+from catalog.job_kinds import DELETE_TABLE
+from catalog.rows import StreamRow, streams_range
+from catalog.triggers.rows import MappingRow, TriggerState, needs_stream
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,

@@ -20,8 +20,8 @@ from typing import Final
 
 from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.waiting import waiting_reason, with_waiting_reason
-from datamodel.catalog.job_kinds import (
+from catalog.global_tables.waiting import waiting_reason, with_waiting_reason
+from catalog.job_kinds import (
     APPLY_RULES,
     CREATE_INDEX,
     CREATE_TABLE,
@@ -30,15 +30,11 @@ from datamodel.catalog.job_kinds import (
     JobKind,
     Step,
 )
-from datamodel.catalog.rows import JobRow, StreamRow, streams_range
-from datamodel.catalog.strong_tables.conversions import opened_row
-from datamodel.catalog.strong_tables.streams import AWAITS_DESTINATIONS, recorded_labels
-from datamodel.catalog.tables.table_descriptions import (
-    PARTITIONS_TAG,
-    TableDescription,
-    initial_partitions,
-)
-from datamodel.catalog.triggers.rows import DestinationRow, TriggerState, is_in_force
+from catalog.rows import JobRow, StreamRow, streams_range
+from catalog.strong_tables.conversions import opened_row
+from catalog.strong_tables.streams import AWAITS_DESTINATIONS, recorded_labels
+from catalog.tables.table_descriptions import PARTITIONS_TAG, TableDescription, initial_partitions
+from catalog.triggers.rows import DestinationRow, TriggerState, is_in_force
 from datamodel.items.global_indexes import GlobalIndex
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, unchanged, update
 

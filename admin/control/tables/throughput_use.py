@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
-from datamodel.catalog.throughput.ledger import Usage
+from catalog.rows import CATALOG_GROUP
+from catalog.tables.table_descriptions import Provisioned, TableDescription
+from catalog.throughput.ledger import Usage
 from proto import admin_pb2
 from proto.wire.throughput_messages import AskUse, UseReply
 from runtime.cluster.catalog import CatalogClient, WriteConflict, update

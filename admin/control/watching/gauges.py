@@ -15,12 +15,17 @@ from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.sizes import fetch_strong_sizes
 from admin.control.tables.backfills import Backfill, fetch_backfills
-from datamodel.catalog.insight_rows import InsightRow
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
+from catalog.insight_rows import InsightRow
+from catalog.tables.system_tables import users_tables
+from catalog.tables.table_descriptions import Provisioned, TableDescription
 from datamodel.items.key_encoding import index_of_key
 from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLE_CAPACITY_UNITS_MAX
-from datamodel.metrics.series import (
+from runtime.cluster.catalog import CatalogClient, remove
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.client import ClusterClient
+from runtime.cluster.stretch import StretchConnection
+from runtime.history.history import History
+from services.metrics.series import (
     BYTES,
     CLUSTER,
     COUNT,
@@ -34,11 +39,6 @@ from datamodel.metrics.series import (
     of_table,
     series_of,
 )
-from runtime.cluster.catalog import CatalogClient, remove
-from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.client import ClusterClient
-from runtime.cluster.stretch import StretchConnection
-from runtime.history.history import History
 
 SLOW_S: Final = 300
 SLICE_VALUES: Final = 200

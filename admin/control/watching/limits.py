@@ -11,27 +11,27 @@ from prometheus_client import CollectorRegistry, Gauge
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.backups.descriptions import BACKUPS_MAX
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.rows import CLUSTER_BACKUPS_MAX, ClusterBackupRow
-from datamodel.catalog.identities.rows import Group, ManagedPolicy, OidcProvider, Role, User
-from datamodel.catalog.identities.rules import QUOTAS
-from datamodel.catalog.insight_rows import RULES_MAX, InsightRow
-from datamodel.catalog.kms.rows import ALIASES_MAX, GRANTS_MAX, KEYS_MAX, KmsAlias, KmsGrant, KmsKey
-from datamodel.catalog.scaling.rows import TARGETS
-from datamodel.catalog.scaling.targets import TARGETS_MAX
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.tables.table_descriptions import Provisioned
-from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
+from catalog.alarms.rows import AlarmRow
+from catalog.backups.descriptions import BACKUPS_MAX
+from catalog.backups.rows import BackupRow
+from catalog.cluster_backups.rows import CLUSTER_BACKUPS_MAX, ClusterBackupRow
+from catalog.identities.rows import Group, ManagedPolicy, OidcProvider, Role, User
+from catalog.identities.rules import QUOTAS
+from catalog.insight_rows import RULES_MAX, InsightRow
+from catalog.kms.rows import ALIASES_MAX, GRANTS_MAX, KEYS_MAX, KmsAlias, KmsGrant, KmsKey
+from catalog.scaling.rows import TARGETS
+from catalog.scaling.targets import TARGETS_MAX
+from catalog.tables.system_tables import users_tables
+from catalog.tables.table_descriptions import Provisioned
+from catalog.triggers.rows import FunctionRow, MappingRow
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
 from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLES_MAX
-from datamodel.services.alarms.requests import ALARMS_MAX, INSIGHTS_ALARMS_MAX
-from datamodel.services.alarms.verdicts import select_in
-from datamodel.services.triggers.functions import FUNCTIONS_MAX
-from datamodel.services.triggers.mappings import MAPPINGS_MAX
-from datamodel.services.triggers.versions import VERSIONS_MAX
 from runtime.cluster.catalog_view import CatalogView
+from services.alarms.requests import ALARMS_MAX, INSIGHTS_ALARMS_MAX
+from services.alarms.verdicts import select_in
+from services.triggers.functions import FUNCTIONS_MAX
+from services.triggers.mappings import MAPPINGS_MAX
+from services.triggers.versions import VERSIONS_MAX
 
 log = logging.getLogger(__name__)
 

@@ -31,10 +31,10 @@ from admin.triggers.delivery.reader import Reader
 from admin.triggers.delivery.sender import DISABLED, Sender
 from admin.triggers.delivery.target import SNAPSHOT_GROUP, Batch, Outcome
 from admin.triggers.waiting import Waiters
-from datamodel.catalog.rows import PartitionRow, StreamRow
-from datamodel.catalog.strong_tables.streams import is_deleted_replica
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
-from datamodel.catalog.triggers.rows import (
+from catalog.rows import PartitionRow, StreamRow
+from catalog.strong_tables.streams import is_deleted_replica
+from catalog.tables.system_tables import TRIGGERS_TABLE
+from catalog.triggers.rows import (
     STREAM_ENDED,
     STREAM_ENDED_WITH_LOSS,
     MappingRow,

@@ -54,8 +54,8 @@ from admin.triggers.delivery.errors import RequestTooLarge
 from admin.triggers.delivery.sender import RETRIES_EXHAUSTED, TOO_LARGE, TOO_OLD, Sender
 from admin.triggers.delivery.target import BATCH_BYTES_MAX, Batch, Change, Outcome
 from admin.triggers.waiting import Waiters
-from datamodel.services.triggers.mappings import CALL_FAILED
 from runtime.triggers.store import Window
+from services.triggers.mappings import CALL_FAILED
 
 BACKOFF_S: Final = 1.0
 """The pause before the first retry. Most faults are brief, so it is short; each further pause is twice as long."""

@@ -5,7 +5,7 @@ The functions are pure.
 
 from collections.abc import Iterable
 
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from proto.wire.feed_messages import FeedDescription, StreamShard
 
 

@@ -42,7 +42,7 @@ from admin.triggers.delivery.order import last_before_splits, shard_after_loss
 from admin.triggers.delivery.sender import Sender
 from admin.triggers.delivery.target import BATCH_BYTES_MAX, Batch
 from admin.triggers.waiting import LONG_WAIT_S, Waiters
-from datamodel.catalog.triggers.rows import WAITS
+from catalog.triggers.rows import WAITS
 from proto.wire.feed_messages import FeedDescription, FeedRecord, StreamShard
 from runtime.streams.stream_ids import shard_id
 from runtime.triggers.store import Checkpoint

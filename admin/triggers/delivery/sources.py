@@ -5,8 +5,8 @@ cluster.
 from dataclasses import dataclass
 
 from admin.triggers.context import TriggerContext, TriggerError
-from datamodel.catalog.strong_tables.streams import is_deleted_replica, stretch_label
-from datamodel.catalog.triggers.rows import MappingRow, TriggerRow
+from catalog.strong_tables.streams import is_deleted_replica, stretch_label
+from catalog.triggers.rows import MappingRow, TriggerRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.stretch import StretchConnection

@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from datamodel.catalog.triggers.rows import MappingSettings
+from catalog.triggers.rows import MappingSettings
 from proto.wire.feed_messages import FeedRecord
 from runtime.triggers.store import GivenUp, Window
 

@@ -12,11 +12,11 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.functions.remote import allowed_url
 from admin.triggers.functions.runtimes import command_for
 from admin.triggers.sandbox.archives import EntryOutsideFolder, path_of
-from datamodel.catalog.triggers.rows import Code, FunctionRow
-from datamodel.services.triggers.functions import REMOTE_ARN, UNPACKED_BYTES_MAX
+from catalog.triggers.rows import Code, FunctionRow
 from runtime.objects.store import Bucket, StoreError
 from runtime.triggers.calls import PrepareCode
 from runtime.triggers.store import digest_of
+from services.triggers.functions import REMOTE_ARN, UNPACKED_BYTES_MAX
 
 ZIP_BYTES_MAX: Final = 50 << 20
 """The largest zip file that is read from a bucket.

@@ -12,11 +12,11 @@ from admin.triggers.functions.logs import FunctionLog
 from admin.triggers.functions.remote import HttpInvoker, LambdaInvoker
 from admin.triggers.functions.results import Invoker, Result
 from admin.triggers.functions.zips import ZipInvoker
-from datamodel.catalog.triggers.rows import FunctionRow
-from datamodel.metrics.series import COUNT, MILLISECONDS, series_of
-from datamodel.services.triggers.functions import REMOTE_ARN
-from datamodel.services.triggers.versions import chosen, shares_of, version_of
+from catalog.triggers.rows import FunctionRow
 from runtime.history.table import HistoryUnavailable
+from services.metrics.series import COUNT, MILLISECONDS, series_of
+from services.triggers.functions import REMOTE_ARN
+from services.triggers.versions import chosen, shares_of, version_of
 
 LAMBDA_METRICS: Final = "AWS/Lambda"
 TIDY_S: Final = 2.0

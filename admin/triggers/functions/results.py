@@ -4,7 +4,7 @@ from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
-from datamodel.services.triggers.requests import PAYLOAD_BYTES_MAX
+from services.triggers.requests import PAYLOAD_BYTES_MAX
 
 
 class Result(NamedTuple):

@@ -20,7 +20,7 @@ import msgspec
 
 from admin.triggers.functions.peers import user_of_peer
 from admin.triggers.functions.results import Result, error_in, too_large
-from datamodel.services.triggers.requests import PAYLOAD_BYTES_MAX
+from services.triggers.requests import PAYLOAD_BYTES_MAX
 
 READ_BYTES: Final = 256 << 10
 """The most bytes of one read from a socket or a pipe.

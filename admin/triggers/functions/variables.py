@@ -7,8 +7,8 @@ from typing import Final
 from admin.triggers.context import TriggerContext
 from admin.triggers.functions.runtimes import CLIENTS, PROVIDED
 from admin.triggers.sandbox.interface import Files
-from datamodel.catalog.triggers.rows import FunctionRow
-from datamodel.services.triggers.functions import LOG_GROUP_PREFIX, variables_of
+from catalog.triggers.rows import FunctionRow
+from services.triggers.functions import LOG_GROUP_PREFIX, variables_of
 
 _PASSED_ENDPOINTS: Final = ("kinesis", "s3", "sns", "sqs")
 

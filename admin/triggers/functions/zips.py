@@ -15,14 +15,14 @@ from admin.triggers.functions.runtimes import command_for, with_heap_limits
 from admin.triggers.functions.variables import trace_id_for, variables_for
 from admin.triggers.sandbox.choice import sandbox_of
 from admin.triggers.sandbox.interface import Files
-from datamodel.catalog.identities.ids import SESSION_KEY_PREFIX, new_key_id, new_secret
-from datamodel.catalog.triggers.rows import FunctionRow
-from datamodel.services.triggers.errors import InvalidValue
+from catalog.identities.ids import SESSION_KEY_PREFIX, new_key_id, new_secret
+from catalog.triggers.rows import FunctionRow
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.access.session_tokens import encrypt_session
 from runtime.history.table import HistoryUnavailable
 from runtime.settings.triggers import NEEDS_RUNNER
 from runtime.triggers.roles import SESSION_S
+from services.triggers.errors import InvalidValue
 
 
 class _Warm(NamedTuple):

@@ -23,15 +23,15 @@ from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
 from admin.triggers.targets.kafka import TOO_LARGE, Fence, Producer
-from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
-from datamodel.metrics.series import COUNT, MILLISECONDS, of_table
-from datamodel.services.triggers.destinations import parse_address
+from catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
+from catalog.tables.table_descriptions import TableDescription
+from catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
 from proto.wire.feed_messages import FeedRecord
 from runtime.cluster.catalog import update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.triggers.store import GivenUp
+from services.metrics.series import COUNT, MILLISECONDS, of_table
+from services.triggers.destinations import parse_address
 
 KINESIS_RECORDS_MAX: Final = 500
 """The most records that PutRecords takes. Batches for Kafka have the same size."""

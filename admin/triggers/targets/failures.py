@@ -10,13 +10,13 @@ from admin.triggers.aws import AwsServices, endpoint_of
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.target import Batch, Outcome
 from admin.triggers.targets.kafka import Producer
-from datamodel.catalog.triggers.rows import LATEST, MappingRow, Members
+from catalog.triggers.rows import LATEST, MappingRow, Members
 from datamodel.formatting import iso_time, iso_time_ms
-from datamodel.services.triggers.functions import Account
-from datamodel.services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn
 from runtime.objects.store import Bucket, StoreError
 from runtime.process.aws_client import sns_publish
 from runtime.triggers.store import GivenUp
+from services.triggers.functions import Account
+from services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn
 
 _ACCOUNT_IN_URL: Final = re.compile(r"/(\d{12})/[^/]+$")
 

@@ -12,17 +12,17 @@ from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.functions.functions import LAMBDA_METRICS, Functions
 from admin.triggers.targets.failures import FailureReports, failure_report
 from admin.triggers.targets.records import BY_EXPIRY
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.triggers.rows import FunctionRow, MappingRow, Members
+from catalog.rows import StreamRow
+from catalog.triggers.rows import FunctionRow, MappingRow, Members
 from datamodel.formatting import iso_time
-from datamodel.metrics.series import MILLISECONDS, series_of
-from datamodel.services.triggers.errors import InvalidValue
-from datamodel.services.triggers.filters import compile_filters
-from datamodel.services.triggers.mappings import source_arn
 from proto.wire.feed_messages import FeedRecord
 from runtime.streams.stream_ids import sequence_number
 from runtime.streams.stream_records import stream_record
 from runtime.triggers.store import GivenUp
+from services.metrics.series import MILLISECONDS, series_of
+from services.triggers.errors import InvalidValue
+from services.triggers.filters import compile_filters
+from services.triggers.mappings import source_arn
 
 _UNREADABLE: Final = Outcome(
     0, "The function's batchItemFailures name no record of the batch", is_reported=True

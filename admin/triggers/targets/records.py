@@ -9,8 +9,8 @@ from uuid import UUID
 import msgspec
 
 from admin.triggers.delivery.target import SNAPSHOT_GROUP
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import Members
+from catalog.tables.table_descriptions import TableDescription
+from catalog.triggers.rows import Members
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import key_of
 from proto.wire.feed_messages import CAUSE_EXPIRY, FeedRecord

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from catalog.scaling.targets import Place, Side
 from cli.applying.planning.scaling import remaining
 from cli.applying.planning.steps import Draft, part_name
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, class_of, is_on_demand, throughput_parts
 from cli.client.definitions import Members
-from datamodel.catalog.scaling.targets import Place, Side
 
 _UNITS: Final[dict[Side, str]] = {"read": "ReadCapacityUnits", "write": "WriteCapacityUnits"}
 _LIMITS: Final = ("MaxReadRequestUnits", "MaxWriteRequestUnits")

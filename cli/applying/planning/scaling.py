@@ -1,10 +1,10 @@
 """Auto scaling: scalable targets with their policies and scheduled actions."""
 
+from catalog.scaling.targets import NAMESPACE, Place
 from cli.applying.planning.steps import Draft, Step, part_name
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_mention
 from cli.client.definitions import Members
-from datamodel.catalog.scaling.targets import NAMESPACE, Place
-from datamodel.services.scaling.policies import TARGET_TRACKING
+from services.scaling.policies import TARGET_TRACKING
 
 
 def _step(place: Place, text: str, operation: str, members: Members) -> Step:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from catalog.tables.table_descriptions import check_tag_set
 from cli.applying.live import Live, Options
 from cli.applying.planning import capacity, indexes, replicas, scaling, settings
 from cli.applying.planning.removal import FOLLOWED, add_deletion
@@ -13,7 +14,6 @@ from cli.applying.settings import Setting
 from cli.applying.wanted import Wanted
 from cli.client.definitions import Members, keys_of
 from cli.seeding.templates.tables import encryption
-from datamodel.catalog.tables.table_descriptions import check_tag_set
 from datamodel.errors import DynamoDBError
 
 

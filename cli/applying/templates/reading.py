@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from catalog.scaling.targets import Place
 from cli.applying.record import Record
 from cli.applying.rules import check_request
 from cli.applying.settings import Setting
@@ -18,7 +19,6 @@ from cli.seeding.templates.inputs import Inputs
 from cli.seeding.templates.properties import oddities
 from cli.seeding.templates.stacks import is_created
 from cli.seeding.templates.tables import CDK_REPLICA
-from datamodel.catalog.scaling.targets import Place
 
 
 def read_templates(

@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from catalog.scaling.targets import NAMESPACE, Place, Side, metric_of, place_of
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_policy, scheduled_action
 from cli.client.definitions import Members
 from cli.seeding.errors import SeedError
@@ -16,9 +17,8 @@ from cli.seeding.seed import Resource
 from cli.seeding.templates.properties import SCALABLE_TARGET, SCALING_POLICY
 from cli.seeding.templates.stacks import is_created
 from cli.seeding.values import Value
-from datamodel.catalog.scaling.targets import NAMESPACE, Place, Side, metric_of, place_of
 from datamodel.errors import DynamoDBError
-from datamodel.services.scaling import policies, registration, requests, scheduled_actions
+from services.scaling import policies, registration, requests, scheduled_actions
 
 _BOUNDS: Final = {"MinCapacity": int, "MaxCapacity": int}
 _SUSPENDED: Final = dict.fromkeys(SUSPENSIONS, bool)

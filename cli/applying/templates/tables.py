@@ -6,6 +6,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
+from catalog.backups.rows import RECOVERY_DAYS_MAX
+from catalog.insight_rows import ALL_KEYS
+from catalog.resource_policies.requests import check_resource_policy
+from catalog.scaling.targets import Place
+from catalog.tables.table_descriptions import checked_tags
 from cli.applying.record import is_record_tag
 from cli.applying.rules import described, listed_tags
 from cli.applying.settings import Setting
@@ -27,13 +32,8 @@ from cli.seeding.templates import tables
 from cli.seeding.templates.inputs import Inputs
 from cli.seeding.values import Value, text_of
 from datamodel.api.requests.tables import Tag
-from datamodel.catalog.backups.rows import RECOVERY_DAYS_MAX
-from datamodel.catalog.insight_rows import ALL_KEYS
-from datamodel.catalog.resource_policies.requests import check_resource_policy
-from datamodel.catalog.scaling.targets import Place
-from datamodel.catalog.tables.table_descriptions import checked_tags
 from datamodel.errors import DynamoDBError
-from datamodel.services.triggers.destinations import parse_address
+from services.triggers.destinations import parse_address
 
 _T = TypeVar("_T")
 _STACK_NAME: Final = re.compile(r"[A-Za-z0-9_./-]{0,128}")

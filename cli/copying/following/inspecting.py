@@ -36,8 +36,8 @@ from cli.copying.following.failures import (
 from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Protections
-from datamodel.advice.prices import read_prices, shipped_text
 from datamodel.formatting import duration, iso_time
+from services.advice.prices import read_prices, shipped_text
 
 EXPORT_BLUR_S: Final = 60.0
 """AWS may leave out of an export what was written this long before its time."""

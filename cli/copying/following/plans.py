@@ -7,7 +7,7 @@ from cli.client.definitions import Members
 from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES, default_units, provisioned_units
 from cli.copying.following.options import Options
 from datamodel import formatting
-from datamodel.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
+from services.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
 
 MONTH_S: Final = 30 * 86_400
 GB: Final = 1 << 30

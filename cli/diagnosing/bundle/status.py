@@ -6,9 +6,9 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from catalog.rows import CATALOG_GROUP
 from cli.diagnosing.bundle.archive import Archive
 from cli.diagnosing.bundle.fields import allowed_fields
-from datamodel.catalog.rows import CATALOG_GROUP
 from proto import admin_pb2
 from runtime.inspection.bundle.wording import Wording, as_json
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+from catalog.cluster_backups.wording import some
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Files
 from cli.seeding.seed import Contents, Note, Resource, Table
@@ -16,7 +17,6 @@ from cli.seeding.templates.functions import Functions
 from cli.seeding.templates.inputs import Inputs
 from cli.seeding.templates.properties import is_mistyped, oddities, stray_parts
 from cli.seeding.values import Unusable, Value, kind_of, text_of
-from datamodel.catalog.cluster_backups.wording import some
 from runtime import system
 
 NESTING_MAX: Final = 10

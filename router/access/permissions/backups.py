@@ -6,10 +6,10 @@ A backup has neither tags nor a resource policy, and those of its table do not a
 from collections.abc import Iterable
 from typing import Final
 
-from datamodel.catalog.backups.arns import backup_arn, parse_backup_arn
-from datamodel.catalog.backups.restores import SourceTable, source_table
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.tables.table_descriptions import table_arn, table_name_of
+from catalog.backups.arns import backup_arn, parse_backup_arn
+from catalog.backups.restores import SourceTable, source_table
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.tables.table_descriptions import table_arn, table_name_of
 from router.access.authorisation import PermissionDenied, check_permission
 from router.access.permissions.resources import TagKeys, check_table, resolve, tags_of
 from router.context import Call

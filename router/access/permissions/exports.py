@@ -3,14 +3,14 @@
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.backups.arns import (
+from catalog.backups.arns import (
     bulk_operation_arn,
     export_arn,
     parse_bulk_operation_arn,
     parse_export_arn,
 )
-from datamodel.catalog.backups.export_requests import exported_table
-from datamodel.catalog.tables.table_descriptions import table_arn
+from catalog.backups.export_requests import exported_table
+from catalog.tables.table_descriptions import table_arn
 from datamodel.files.bulk_reports import CONDITION_CHECK_FAILURE
 from datamodel.files.export_layout import service_folder
 from datamodel.policies.evaluation import denial_message, evaluate_at_worst, evaluate_endpoint

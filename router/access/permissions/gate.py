@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
+from catalog.access_rows import AuthMode
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.table_names import table_name_fault
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.access.authorisation import PermissionDenied, is_checked
 from router.access.permissions.rules import RULES, by_statement

@@ -1,6 +1,6 @@
 """The rules of imports. Their records have neither tags nor a resource policy."""
 
-from datamodel.catalog.backups.arns import import_arn, parse_import_arn
+from catalog.backups.arns import import_arn, parse_import_arn
 from router.access.authorisation import check_permission
 from router.access.permissions.buckets import check_reading
 from router.access.permissions.resources import TagKeys, check_table

@@ -8,13 +8,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import chain, islice
 from typing import Any, Final
 
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.items import (
     KeysAndAttributes,
     QueryInput,
     SearchVectorsInput,
     WriteRequest,
 )
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.expressions import (
     parse_condition,
     parse_key_expression,

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_arn, table_name_of
+from catalog.tables.table_descriptions import TableDescription, table_arn, table_name_of
 from datamodel.policies.principals import PrincipalKind
 from datamodel.policies.variables import ContextValue, tag_value
 from router.access.authorisation import ConditionKeys, check_permission

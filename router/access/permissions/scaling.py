@@ -1,11 +1,11 @@
 """The rules of Application Auto Scaling."""
 
+from catalog.scaling.targets import ScalableTarget, place_of
 from datamodel.api.operations import SCALING_PREFIX
-from datamodel.catalog.scaling.targets import ScalableTarget, place_of
-from datamodel.services.scaling.requests import RegisterScalableTarget, TargetRequest
 from router.access.authorisation import check_permission
 from router.access.permissions.resources import TagKeys, check_table, resolve, tags_of
 from router.context import Call
+from services.scaling.requests import RegisterScalableTarget, TargetRequest
 
 
 def on_account(call: Call) -> None:

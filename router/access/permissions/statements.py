@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_name_of
+from catalog.tables.table_descriptions import TableDescription, table_name_of
 from datamodel.errors import ValidationError
 from datamodel.expressions.syntax_tree import Path
 from datamodel.items.key_encoding import KeySchema

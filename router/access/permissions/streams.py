@@ -2,12 +2,10 @@
 
 from typing import Final
 
+from catalog.rows import StreamRow
+from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.api.requests.items import ScanInput
 from datamodel.api.stream_arns import parse_stream_arn
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn
-from datamodel.services.triggers.destinations import Address
-from datamodel.services.triggers.mappings import topic_arn
 from router.access.authorisation import check_permission
 from router.access.permissions.item_keys import ReadKeys
 from router.access.permissions.resources import check_table, is_root_deleting_policy, request_tags
@@ -17,6 +15,8 @@ from router.context import Call, Caller
 from runtime.cluster.key_gate import key_refusal
 from runtime.encryption.key_permissions import customer_key_of
 from runtime.triggers.roles import WRITING
+from services.triggers.destinations import Address
+from services.triggers.mappings import topic_arn
 
 _TO_FOLLOW: Final = ("DescribeStream", "GetShardIterator", "GetRecords")
 _READING_RECORDS: Final = ("GetRecords", "FollowStream")

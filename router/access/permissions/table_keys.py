@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from catalog.tables.encryption import KeyName
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.operations import BY_NAME, Access
-from datamodel.catalog.tables.encryption import KeyName
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.access.authorisation import PermissionDenied, circumstances, is_checked
 from router.context import Caller
 

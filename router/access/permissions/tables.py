@@ -4,11 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final
 
-from datamodel.catalog.tables.table_descriptions import (
-    TableDescription,
-    table_arn,
-    tagged_resource,
-)
+from catalog.tables.table_descriptions import TableDescription, table_arn, tagged_resource
 from datamodel.errors import ValidationError
 from router.access.authorisation import check_permission
 from router.access.permissions.resources import (

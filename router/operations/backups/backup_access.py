@@ -1,13 +1,13 @@
 """What operations on backups share: a backup's row, the moment of a call, and whether the cluster can make one."""
 
-from datamodel.catalog.backups.arns import Arn, backup_arn, backup_not_found
-from datamodel.catalog.backups.descriptions import is_there
-from datamodel.catalog.backups.jobs import why_no_archives
-from datamodel.catalog.backups.recovery import is_on
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
-from datamodel.catalog.backups.wording import invalid_request
-from datamodel.catalog.strong_tables.archives import is_converting, is_shown_in
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.arns import Arn, backup_arn, backup_not_found
+from catalog.backups.descriptions import is_there
+from catalog.backups.jobs import why_no_archives
+from catalog.backups.recovery import is_on
+from catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from catalog.backups.wording import invalid_request
+from catalog.strong_tables.archives import is_converting, is_shown_in
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ContinuousBackupsUnavailableError
 from router.context import Call
 from router.routing.clusters import Cluster

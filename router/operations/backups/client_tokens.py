@@ -2,14 +2,14 @@
 
 from typing import NamedTuple
 
-from datamodel.catalog.backups.request_tokens import (
+from catalog.backups.request_tokens import (
     TOKEN_LENGTH_MAX,
     TOKEN_LIFE_MS,
     TokenRow,
     fingerprint,
     token_name,
 )
-from datamodel.catalog.backups.wording import invalid_request
+from catalog.backups.wording import invalid_request
 from datamodel.errors import DynamoDBError
 from router.context import Call
 from router.routing.clusters import Cluster

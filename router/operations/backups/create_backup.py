@@ -6,15 +6,15 @@ A strong table is backed up by the stretch cluster, once for all its regions.
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.arns import new_id
+from catalog.backups.descriptions import check_can_add_backup, render_details
+from catalog.backups.jobs import backup_job
+from catalog.backups.rows import BackupRow
+from catalog.backups.wording import no_such_table
+from catalog.json_rows import table_text
+from catalog.strong_tables.archives import check_is_not_converting
+from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.backups import CreateBackupInput
-from datamodel.catalog.backups.arns import new_id
-from datamodel.catalog.backups.descriptions import check_can_add_backup, render_details
-from datamodel.catalog.backups.jobs import backup_job
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.backups.wording import no_such_table
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.strong_tables.archives import check_is_not_converting
-from datamodel.catalog.tables.encryption import check_is_accessible
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive, fetch_call_us
 from router.operations.backups.holders import change_either_catalog

@@ -8,14 +8,14 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from datamodel.catalog.backups.arns import Arn, backup_not_found
-from datamodel.catalog.backups.recovery import foreign_moment, recovery_is_off
-from datamodel.catalog.backups.restores import SourceTable
-from datamodel.catalog.backups.rows import Moment
-from datamodel.catalog.backups.times import restorable
-from datamodel.catalog.backups.wording import invalid_request, no_such_table
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.strong_tables.archives import replica_regions
+from catalog.backups.arns import Arn, backup_not_found
+from catalog.backups.recovery import foreign_moment, recovery_is_off
+from catalog.backups.restores import SourceTable
+from catalog.backups.rows import Moment
+from catalog.backups.times import restorable
+from catalog.backups.wording import invalid_request, no_such_table
+from catalog.json_rows import table_of_text
+from catalog.strong_tables.archives import replica_regions
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.access.authorisation import authorise, is_checked
 from router.access.permissions.backups import check_foreign_table, check_unasked_table

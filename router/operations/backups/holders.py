@@ -1,6 +1,6 @@
 """Finds the cluster that holds a table's past: the region's own, or for a strong table the stretch cluster.
 
-`datamodel.catalog.strong_tables.archives` explains why one table's past can lie in both.
+`catalog.strong_tables.archives` explains why one table's past can lie in both.
 """
 
 import asyncio
@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypeVar
 
-from datamodel.catalog.backups.recovery import is_on
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
-from datamodel.catalog.backups.times import moment_at
-from datamodel.catalog.row_kinds import RowT
-from datamodel.catalog.strong_tables.archives import archives_of, limited_to
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.recovery import is_on
+from catalog.backups.rows import ArchiveRow, row_name
+from catalog.backups.times import moment_at
+from catalog.row_kinds import RowT
+from catalog.strong_tables.archives import archives_of, limited_to
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import (
     InternalServerError,
     PointInTimeRecoveryUnavailableError,

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.descriptions import list_backups
+from catalog.backups.rows import BackupRow
 from datamodel.api.requests.backups import ListBackupsInput
-from datamodel.catalog.backups.descriptions import list_backups
-from datamodel.catalog.backups.rows import BackupRow
 from router.context import Call
 from router.operations.backups.backup_access import if_shown_here
 from router.operations.backups.holders import stretch_rows

@@ -4,14 +4,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from catalog.backups.arns import Arn, parse_backup_arn
+from catalog.backups.descriptions import check_is_available
+from catalog.backups.restores import check_across_regions
+from catalog.backups.rows import BackupRow, Moment
+from catalog.backups.wording import invalid_request
+from catalog.json_rows import table_of_text
+from catalog.strong_tables.archives import is_shown_in
 from datamodel.api.requests.backups import RestoreTableFromBackupInput
-from datamodel.catalog.backups.arns import Arn, parse_backup_arn
-from datamodel.catalog.backups.descriptions import check_is_available
-from datamodel.catalog.backups.restores import check_across_regions
-from datamodel.catalog.backups.rows import BackupRow, Moment
-from datamodel.catalog.backups.wording import invalid_request
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.strong_tables.archives import is_shown_in
 from router.context import Call
 from router.operations.backups.backup_access import arn_text, fetch_backup
 from router.operations.backups.foreign_sources import foreign_backup

@@ -4,15 +4,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests.backups import RestoreTableToPointInTimeInput
-from datamodel.catalog.backups.recovery import (
+from catalog.backups.recovery import (
     asked_time_ms,
     check_not_both_times,
     own_moment,
     recovery_is_off,
 )
-from datamodel.catalog.backups.restores import check_across_regions, source_table
-from datamodel.catalog.backups.wording import no_such_table
+from catalog.backups.restores import check_across_regions, source_table
+from catalog.backups.wording import no_such_table
+from datamodel.api.requests.backups import RestoreTableToPointInTimeInput
 from datamodel.errors import PointInTimeRecoveryUnavailableError
 from router.context import Call
 from router.operations.backups.backup_access import fetch_call_us

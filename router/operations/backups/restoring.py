@@ -8,19 +8,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from catalog.backups.jobs import restore_job
+from catalog.backups.overrides import RestoreRequest, table_request
+from catalog.backups.restores import check_can_restore, render_summary
+from catalog.backups.rows import Moment, RestoreRow
+from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.tables.encryption import same_key
+from catalog.tables.table_descriptions import TableDescription, table_arn
+from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
 from datamodel.api.requests.tables import SSESpecification
-from datamodel.catalog.backups.jobs import restore_job
-from datamodel.catalog.backups.overrides import RestoreRequest, table_request
-from datamodel.catalog.backups.restores import check_can_restore, render_summary
-from datamodel.catalog.backups.rows import Moment, RestoreRow
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
-from datamodel.catalog.tables.encryption import same_key
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_arn
-from datamodel.catalog.tables.table_quotas import (
-    check_can_add,
-    check_provisioned,
-    check_requested_on_demand,
-)
 from datamodel.errors import (
     AccessDeniedError,
     BackupNotFoundError,

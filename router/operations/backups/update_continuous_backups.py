@@ -7,18 +7,12 @@ For a strong table the region's admin passes the setting on to the stretch clust
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.recovery import check_switch, has_begun, is_on, render_recovery, switched
+from catalog.backups.rows import ArchiveRow, row_name
+from catalog.backups.wording import no_such_table
+from catalog.strong_tables.archives import period_in
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.backups import UpdateContinuousBackupsInput
-from datamodel.catalog.backups.recovery import (
-    check_switch,
-    has_begun,
-    is_on,
-    render_recovery,
-    switched,
-)
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
-from datamodel.catalog.backups.wording import no_such_table
-from datamodel.catalog.strong_tables.archives import period_in
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive
 from router.operations.backups.holders import strong_recovery

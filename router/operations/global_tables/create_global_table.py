@@ -4,8 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from datamodel.api.requests.global_tables import CreateGlobalTableInput
-from datamodel.catalog.global_tables.legacy import (
+from catalog.global_tables.legacy import (
     check_alike,
     check_regions,
     check_table,
@@ -13,8 +12,9 @@ from datamodel.catalog.global_tables.legacy import (
     no_table,
     render_global_table,
 )
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.jobs import change_jobs
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.api.requests.global_tables import CreateGlobalTableInput
 from datamodel.errors import ServiceUnavailableError
 from router.context import Call
 from router.tables.lookup import fetch_table

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.global_tables.legacy import no_global_table, render_global_table
 from datamodel.api.requests.global_tables import DescribeGlobalTableInput
-from datamodel.catalog.global_tables.legacy import no_global_table, render_global_table
 from router.context import Call
 from router.operations.global_tables.replicas import is_legacy
 from router.tables.management import fetch_or_recall

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.global_tables.replica_scaling import no_global_table, render_replica_scaling
+from catalog.strong_tables.descriptions import as_global_table
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import DescribeTableReplicaAutoScalingInput
-from datamodel.catalog.global_tables.replica_scaling import no_global_table, render_replica_scaling
-from datamodel.catalog.strong_tables.descriptions import as_global_table
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.context import Call
 from router.operations.global_tables.replicas import is_legacy, members
 from router.tables.management import fetch_or_recall, named_table

@@ -3,16 +3,16 @@
 import asyncio
 from collections.abc import Sequence
 
-from datamodel.api.requests.tables import UpdateTableInput
-from datamodel.catalog.global_tables.disassociation import (
+from catalog.global_tables.disassociation import (
     begin_disassociation,
     cannot_disassociate,
     with_protection,
 )
-from datamodel.catalog.job_kinds import DISASSOCIATE
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
+from catalog.job_kinds import DISASSOCIATE
+from catalog.jobs import change_jobs
+from catalog.regions import Replication
+from catalog.tables.table_descriptions import TableDescription, table_not_found
+from datamodel.api.requests.tables import UpdateTableInput
 from router.context import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from catalog.global_tables.legacy import legacy_part
+from catalog.rows import tables_range
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import ListGlobalTablesInput
-from datamodel.catalog.global_tables.legacy import legacy_part
-from datamodel.catalog.rows import tables_range
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.listings import if_more, page_of
 from router.context import Call
 from router.tables.management import left_s

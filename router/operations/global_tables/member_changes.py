@@ -9,17 +9,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from datamodel.api.requests.tables import UpdateTableInput
-from datamodel.catalog.global_tables.replica_scaling import check_writes_are_scaled
-from datamodel.catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
-from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.strong_tables.conversions import (
-    can_be_undone,
-    conversion_job,
-)
-from datamodel.catalog.strong_tables.descriptions import up_to_date
-from datamodel.catalog.strong_tables.member_updates import (
+from catalog.global_tables.replica_scaling import check_writes_are_scaled
+from catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
+from catalog.job_kinds import BULK_PUT, MAKE_STRONG
+from catalog.rows import JobRow
+from catalog.strong_tables.conversions import can_be_undone, conversion_job
+from catalog.strong_tables.descriptions import up_to_date
+from catalog.strong_tables.member_updates import (
     check_member_updates,
     check_only_deletes,
     deleted_replicas,
@@ -29,10 +25,11 @@ from datamodel.catalog.strong_tables.member_updates import (
     new_replicas,
     no_such_witness,
 )
-from datamodel.catalog.strong_tables.refusals import check_aws_limits, not_supported
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
+from catalog.strong_tables.refusals import check_aws_limits, not_supported
+from catalog.strong_tables.regions import stretch_regions
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import TableDescription, table_not_found
+from datamodel.api.requests.tables import UpdateTableInput
 from datamodel.errors import ResourceInUseError, ServiceUnavailableError, ValidationError
 from router.context import Call
 from router.operations.backups.backup_access import check_can_keep_recovery

@@ -3,24 +3,20 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from datamodel.api.requests.tables import ReplicationGroupUpdate, UpdateTableInput
-from datamodel.catalog.global_tables.replica_scaling import (
+from catalog.global_tables.replica_scaling import (
     ScalingUpdate,
     as_settings,
     check_writes_are_scaled,
     scaling_of_new_indexes,
     setting_of,
 )
-from datamodel.catalog.global_tables.replica_updates import (
-    already_there,
-    is_protected,
-    update_replicas,
-)
-from datamodel.catalog.global_tables.shared_settings import with_keys, with_settings
-from datamodel.catalog.scaling.targets import ScalableTarget
-from datamodel.catalog.tables.encryption import MANAGED_ALIAS, KeyName
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.table_updates import TableUpdate
+from catalog.global_tables.replica_updates import already_there, is_protected, update_replicas
+from catalog.global_tables.shared_settings import with_keys, with_settings
+from catalog.scaling.targets import ScalableTarget
+from catalog.tables.encryption import MANAGED_ALIAS, KeyName
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_updates import TableUpdate
+from datamodel.api.requests.tables import ReplicationGroupUpdate, UpdateTableInput
 from datamodel.errors import ServiceUnavailableError
 from router.context import Call
 from router.operations.kms_keys import require_key

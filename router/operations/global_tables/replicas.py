@@ -5,14 +5,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from uuid import UUID
 
-from datamodel.catalog.global_tables.legacy import legacy_part
-from datamodel.catalog.global_tables.replica_scaling import Wanted, with_setting
-from datamodel.catalog.global_tables.shared_settings import aligned, with_settings
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.scaling.targets import Place, ScalableTarget
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.table_quotas import check_provisioned
+from catalog.global_tables.legacy import legacy_part
+from catalog.global_tables.replica_scaling import Wanted, with_setting
+from catalog.global_tables.shared_settings import aligned, with_settings
+from catalog.jobs import change_jobs
+from catalog.regions import Replication
+from catalog.scaling.targets import Place, ScalableTarget
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_quotas import check_provisioned
 from router.context import Call
 from router.services.scaling.target_rows import change_target, fetch_table_targets
 from router.tables.management import change_table, hold_until_shared, now_ms

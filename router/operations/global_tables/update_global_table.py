@@ -3,15 +3,15 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from datamodel.api.requests.global_tables import UpdateGlobalTableInput
-from datamodel.catalog.global_tables.legacy import (
+from catalog.global_tables.legacy import (
     check_known,
     no_global_table,
     render_global_table,
     update_global_table,
 )
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.jobs import change_jobs
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.api.requests.global_tables import UpdateGlobalTableInput
 from router.context import Call
 from router.operations.global_tables.create_global_table import check_members
 from router.tables.lookup import fetch_table

@@ -3,12 +3,12 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.global_tables.legacy import legacy_part, no_global_table
+from catalog.global_tables.legacy_settings import changed_settings, scaling_updates
+from catalog.global_tables.replica_scaling import as_settings, render_replica_settings
+from catalog.regions import Replication
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import UpdateGlobalTableSettingsInput
-from datamodel.catalog.global_tables.legacy import legacy_part, no_global_table
-from datamodel.catalog.global_tables.legacy_settings import changed_settings, scaling_updates
-from datamodel.catalog.global_tables.replica_scaling import as_settings, render_replica_settings
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.context import Call
 from router.operations.global_tables.replicas import change_settings, members, set_targets
 from router.tables.lookup import fetch_table

@@ -3,11 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from datamodel.api.requests.global_tables import (
-    AutoScalingSettingsUpdate,
-    UpdateTableReplicaAutoScalingInput,
-)
-from datamodel.catalog.global_tables.replica_scaling import (
+from catalog.global_tables.replica_scaling import (
     ScalingUpdate,
     as_settings,
     check_is_provisioned,
@@ -17,11 +13,15 @@ from datamodel.catalog.global_tables.replica_scaling import (
     no_index,
     wanted_target,
 )
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.scaling.targets import Place, Side
-from datamodel.catalog.strong_tables.refusals import no_replica_scaling
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.table_updates import check_is_settled
+from catalog.regions import Replication
+from catalog.scaling.targets import Place, Side
+from catalog.strong_tables.refusals import no_replica_scaling
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_updates import check_is_settled
+from datamodel.api.requests.global_tables import (
+    AutoScalingSettingsUpdate,
+    UpdateTableReplicaAutoScalingInput,
+)
 from datamodel.errors import ResourceNotFoundError
 from router.context import Call
 from router.operations.global_tables.describe_table_replica_auto_scaling import describe

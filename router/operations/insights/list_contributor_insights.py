@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from catalog.insight_rows import InsightRow
 from datamodel.api.requests.tables import ListContributorInsightsInput
-from datamodel.catalog.insight_rows import InsightRow
 from datamodel.errors import ValidationError
 from datamodel.listings import Listing, if_more
 from router.context import Call

@@ -1,11 +1,7 @@
 """Finding the setting of Contributor Insights that a request names."""
 
-from datamodel.catalog.insight_rows import InsightRow, insight_row_name
-from datamodel.catalog.tables.table_descriptions import (
-    TableDescription,
-    check_is_filled,
-    table_not_found,
-)
+from catalog.insight_rows import InsightRow, insight_row_name
+from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
 from datamodel.errors import ResourceNotFoundError
 from router.context import Call
 from router.tables.lookup import fetch_table

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.insight_rows import RULES_MAX, InsightRow
+from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.tables import UpdateContributorInsightsInput
-from datamodel.catalog.insight_rows import RULES_MAX, InsightRow
-from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.errors import LimitExceededError
 from router.context import Call
 from router.operations.insights.settings import fetch_setting

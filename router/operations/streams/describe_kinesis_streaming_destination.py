@@ -1,10 +1,10 @@
 """DescribeKinesisStreamingDestination: a table's destinations, including those that have ended."""
 
+from catalog.triggers.rows import Members, WorkerRow
 from datamodel.api.requests.streams import DescribeKinesisStreamingDestinationInput
-from datamodel.catalog.triggers.rows import Members, WorkerRow
-from datamodel.services.triggers.destinations import describe_destination
 from router.context import Call
 from router.operations.streams.destinations import fetch_destinations, state_of
+from services.triggers.destinations import describe_destination
 
 
 async def handle(request: DescribeKinesisStreamingDestinationInput, call: Call) -> Members:

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.rows import StreamRow
+from catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.api.requests.streams import DescribeStreamInput
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.errors import ValidationError
 from datamodel.listings import page_of
 from router.context import Call, Services

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from datamodel.catalog.strong_tables.streams import is_deleted_replica
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
-from datamodel.catalog.triggers.rows import DestinationRow, Members, TriggerState, is_in_force
-from datamodel.services.triggers.destinations import destination_status
+from catalog.strong_tables.streams import is_deleted_replica
+from catalog.tables.table_descriptions import TableDescription, table_not_found
+from catalog.triggers.rows import DestinationRow, Members, TriggerState, is_in_force
 from router.context import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import hold, left_s, named_table, now_ms
+from services.triggers.destinations import destination_status
 
 
 async def fetch_destinations(

@@ -2,9 +2,8 @@
 
 from dataclasses import replace
 
+from catalog.triggers.rows import DestinationRow, Members
 from datamodel.api.requests.streams import KinesisStreamingDestinationInput
-from datamodel.catalog.triggers.rows import DestinationRow, Members
-from datamodel.services.triggers.destinations import wrong_state
 from router.context import Call
 from router.operations.streams.destinations import (
     answer,
@@ -14,6 +13,7 @@ from router.operations.streams.destinations import (
 )
 from router.tables.management import change_catalog
 from runtime.cluster.catalog import WritePlan, update
+from services.triggers.destinations import wrong_state
 
 
 async def handle(request: KinesisStreamingDestinationInput, call: Call) -> Members:

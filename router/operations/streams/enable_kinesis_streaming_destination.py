@@ -2,19 +2,11 @@
 
 from uuid import UUID
 
+from catalog.strong_tables.streams import CONVERTING, is_converting
+from catalog.tables.encryption import check_is_accessible
+from catalog.triggers.rows import DestinationRow, Members
 from datamodel.api.requests.streams import KinesisStreamingDestinationInput
-from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.triggers.rows import DestinationRow, Members
 from datamodel.errors import ResourceInUseError, ValidationError
-from datamodel.services.triggers.destinations import (
-    ALIVE_MAX,
-    ENDED,
-    LISTED_MAX,
-    parse_address,
-    wrong_state,
-)
-from datamodel.services.triggers.errors import InvalidValue
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_destination
 from router.context import Call
@@ -23,6 +15,8 @@ from router.services.functions.admin_calls import ask_admin
 from router.tables.management import change_catalog, now_ms
 from runtime.cluster.catalog import WritePlan, insert, remove, update
 from runtime.triggers.calls import CheckDestination
+from services.triggers.destinations import ALIVE_MAX, ENDED, LISTED_MAX, parse_address, wrong_state
+from services.triggers.errors import InvalidValue
 
 
 async def handle(request: KinesisStreamingDestinationInput, call: Call) -> Members:

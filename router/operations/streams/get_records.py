@@ -5,8 +5,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetRecordsInput
-from datamodel.catalog.tables.table_descriptions import INVALID
 from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.context import Call
 from router.measuring.events import count_records, involve

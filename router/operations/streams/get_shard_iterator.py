@@ -8,10 +8,10 @@ import math
 from collections.abc import Mapping
 from typing import Any, Final
 
+from catalog.rows import StreamRow
+from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.tables.table_descriptions import INVALID
 from datamodel.errors import ResourceNotFoundError, TrimmedDataAccessError, ValidationError
 from router.context import Call
 from router.streams.stream_access import Shard, find_shard, look_for_stream, read

@@ -7,9 +7,9 @@ Source: order, start and end of pages as seen on the service by the authors of E
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.tables.table_descriptions import INVALID, stream_arn
 from datamodel.api.requests.streams import ListStreamsInput
 from datamodel.api.stream_arns import StreamArn, invalid_stream_arn, split_stream_arn
-from datamodel.catalog.tables.table_descriptions import INVALID, stream_arn
 from datamodel.errors import ValidationError
 from datamodel.listings import if_more, page_of
 from router.context import Call

@@ -5,19 +5,12 @@ from typing import Any
 
 import msgspec
 
+from catalog.resource_policies.requests import with_document
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
 from datamodel.api.requests.tables import CreateTableInput, WarmThroughput
-from datamodel.catalog.resource_policies.requests import with_document
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import (
-    NEXT_TABLE_ID,
-    SettingRow,
-)
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.tables.table_quotas import (
-    check_can_add,
-    check_provisioned,
-    check_requested_on_demand,
-)
 from datamodel.errors import (
     ResourceInUseError,
 )

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.resource_policies.requests import check_revision, without_document
 from datamodel.api.requests.tables import DeleteResourcePolicyInput
-from datamodel.catalog.resource_policies.requests import check_revision, without_document
 from router.context import Call
 from router.operations.tables.policy_attachments import fetch_attachment
 from router.tables.management import change_catalog

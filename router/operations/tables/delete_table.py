@@ -4,24 +4,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from catalog.backups.rows import STUCK_MS
+from catalog.global_tables.replica_updates import is_protected
+from catalog.job_kinds import DELETE_TABLE
+from catalog.strong_tables.refusals import check_can_delete_replica, check_is_not_converting
+from catalog.strong_tables.set_back import is_before_commit_point
+from catalog.tables.table_descriptions import TableDescription, deleted_part, table_not_found
+from catalog.tables.table_quotas import check_can_begin
+from catalog.tables.table_updates import check_can_delete
 from datamodel.api.requests.tables import DeleteTableInput
-from datamodel.catalog.backups.rows import STUCK_MS
-from datamodel.catalog.global_tables.replica_updates import is_protected
-from datamodel.catalog.job_kinds import (
-    DELETE_TABLE,
-)
-from datamodel.catalog.strong_tables.refusals import (
-    check_can_delete_replica,
-    check_is_not_converting,
-)
-from datamodel.catalog.strong_tables.set_back import is_before_commit_point
-from datamodel.catalog.tables.table_descriptions import (
-    TableDescription,
-    deleted_part,
-    table_not_found,
-)
-from datamodel.catalog.tables.table_quotas import check_can_begin
-from datamodel.catalog.tables.table_updates import check_can_delete
 from datamodel.errors import ValidationError
 from router.context import Call
 from router.tables.management import (

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.restores import render_summary
+from catalog.backups.rows import RestoreRow, row_name
+from catalog.tables.table_descriptions import table_not_found
 from datamodel.api.requests.tables import DescribeTableInput
-from datamodel.catalog.backups.restores import render_summary
-from datamodel.catalog.backups.rows import RestoreRow, row_name
-from datamodel.catalog.tables.table_descriptions import table_not_found
 from router.context import Call
 from router.routing.table_sizes import NO_SIZE
 from router.tables.management import (

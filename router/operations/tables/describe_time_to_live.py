@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.tables.table_descriptions import check_is_filled, table_not_found
+from catalog.tables.time_to_live_requests import render_time_to_live
 from datamodel.api.requests.tables import DescribeTimeToLiveInput
-from datamodel.catalog.tables.table_descriptions import check_is_filled, table_not_found
-from datamodel.catalog.tables.time_to_live_requests import render_time_to_live
 from router.context import Call
 from router.tables.management import fetch_or_recall, named_table
 from router.tables.stretch_rows import recall_settings

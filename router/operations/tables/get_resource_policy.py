@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.resource_policies.requests import policy_not_found
 from datamodel.api.requests.tables import GetResourcePolicyInput
-from datamodel.catalog.resource_policies.requests import policy_not_found
 from datamodel.policies.bindings import show_principals
 from router.context import Call
 from router.operations.tables.policy_attachments import current_directory, fetch_attachment

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.rows import table_key, tables_range
+from catalog.tables.system_tables import SUBJECTS, users_tables
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.tables import ListTablesInput
-from datamodel.catalog.rows import table_key, tables_range
-from datamodel.catalog.tables.system_tables import SUBJECTS, users_tables
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.limits import LIST_TABLES_LIMIT_MAX
 from datamodel.listings import if_more, page_of
 from router.context import Call

@@ -3,13 +3,10 @@
 from dataclasses import replace
 from typing import NamedTuple
 
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.resource_policies.requests import (
-    check_resource_policy,
-    invalid_principal,
-)
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.tables.table_descriptions import (
+from catalog.identities.directory import Directory
+from catalog.resource_policies.requests import check_resource_policy, invalid_principal
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.tables.table_descriptions import (
     TableDescription,
     check_is_filled,
     resource_not_found,

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.resource_policies.requests import check_revision, with_document
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn
 from datamodel.api.requests.tables import PutResourcePolicyInput
-from datamodel.catalog.resource_policies.requests import check_revision, with_document
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn
 from router.access.authorisation import PermissionDenied, authorise, decide
 from router.access.permissions.resources import tags_of
 from router.context import Call

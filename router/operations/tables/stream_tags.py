@@ -7,9 +7,9 @@ table is being deleted was seen on the service by the authors of ExtendDB in Oct
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.tables.table_descriptions import check_tag_set, resource_not_found
+from catalog.rows import StreamRow
+from catalog.stored_rows import row_key
+from catalog.tables.table_descriptions import check_tag_set, resource_not_found
 from router.context import Call
 from router.streams.stream_access import look_for_stream
 from router.tables.management import change_catalog, left_s

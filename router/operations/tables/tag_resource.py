@@ -3,8 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from datamodel.api.requests.tables import TagResourceInput
-from datamodel.catalog.tables.table_descriptions import (
+from catalog.tables.table_descriptions import (
     INVALID,
     PARTITIONS_TAG,
     TableDescription,
@@ -14,6 +13,7 @@ from datamodel.catalog.tables.table_descriptions import (
     resource_not_found,
     tagged_resource,
 )
+from datamodel.api.requests.tables import TagResourceInput
 from datamodel.errors import ResourceInUseError, ValidationError
 from router.context import Call
 from router.operations.tables.stream_tags import change_stream_tags

@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 
-from datamodel.api.requests.tables import UntagResourceInput
-from datamodel.catalog.tables.table_descriptions import (
+from catalog.tables.table_descriptions import (
     TableDescription,
     check_tag_count,
     check_tag_key,
     resource_not_found,
     tagged_resource,
 )
+from datamodel.api.requests.tables import UntagResourceInput
 from datamodel.errors import ValidationError
 from router.context import Call
 from router.operations.tables.stream_tags import change_stream_tags

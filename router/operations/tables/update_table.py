@@ -9,28 +9,21 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests.tables import UpdateTableInput
-from datamodel.catalog.global_tables.replica_updates import (
-    check_replica_updates,
-    check_replicas_are_settled,
-)
-from datamodel.catalog.global_tables.shared_settings import noted
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.strong_tables.descriptions import as_answered
-from datamodel.catalog.strong_tables.member_updates import is_about_members
-from datamodel.catalog.strong_tables.refusals import (
+from catalog.global_tables.replica_updates import check_replica_updates, check_replicas_are_settled
+from catalog.global_tables.shared_settings import noted
+from catalog.jobs import change_jobs
+from catalog.strong_tables.descriptions import as_answered
+from catalog.strong_tables.member_updates import is_about_members
+from catalog.strong_tables.refusals import (
     check_can_be_shared,
     check_replica_can_change,
     is_about_one_replica,
 )
-from datamodel.catalog.tables.encryption import KeyName, requested_key
-from datamodel.catalog.tables.table_descriptions import (
-    TableDescription,
-    check_is_filled,
-    table_not_found,
-)
-from datamodel.catalog.tables.table_quotas import check_provisioned, check_requested_on_demand
-from datamodel.catalog.tables.table_updates import TableUpdate, check_update, update_table
+from catalog.tables.encryption import KeyName, requested_key
+from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
+from catalog.tables.table_quotas import check_provisioned, check_requested_on_demand
+from catalog.tables.table_updates import TableUpdate, check_update, update_table
+from datamodel.api.requests.tables import UpdateTableInput
 from router.context import Call
 from router.operations.global_tables.disassociation import (
     is_about_disassociation,

@@ -3,17 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from catalog.global_tables.shared_settings import noted
+from catalog.jobs import change_jobs
+from catalog.strong_tables.refusals import check_is_not_strong, no_time_to_live
+from catalog.tables.encryption import check_is_accessible
+from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
+from catalog.tables.time_to_live_requests import update_time_to_live
 from datamodel.api.requests.tables import UpdateTimeToLiveInput
-from datamodel.catalog.global_tables.shared_settings import noted
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.strong_tables.refusals import check_is_not_strong, no_time_to_live
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.table_descriptions import (
-    TableDescription,
-    check_is_filled,
-    table_not_found,
-)
-from datamodel.catalog.tables.time_to_live_requests import update_time_to_live
 from router.context import Call
 from router.tables.management import (
     change_table,

@@ -1,7 +1,7 @@
 """CloudWatch at the router's endpoint. It is imported with its first request.
 
 Lives here: who may call, and what each operation reads and writes. Never here: HTTP, or the rules of the API
-(`datamodel.cloudwatch`).
+(`services.cloudwatch`).
 
     service.py     from a body to an answer; the table of handlers
     calls.py       what a handler works with

@@ -3,18 +3,18 @@
 A handler is `async def handle(request, call) -> dict`. The request has the members of the service model, checked
 against its shapes, without the absent ones. The answer has them too; members that are None are left out. Times are
 Unix seconds in both. A handler calls `require_action` before it reveals or changes anything, and refuses by raising
-an error of `datamodel.cloudwatch.errors`.
+an error of `services.cloudwatch.errors`.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeAlias, TypeVar
 
-from datamodel.cloudwatch.errors import InvalidParameterCombination
-from datamodel.cloudwatch.names import PREFIX
 from datamodel.protocols.steps import Steps
 from router.access.authorisation import ConditionKeys, require
 from router.context import Call
+from services.cloudwatch.errors import InvalidParameterCombination
+from services.cloudwatch.names import PREFIX
 
 Members: TypeAlias = dict[str, Any]
 Handler: TypeAlias = Callable[[Members, Call], Awaitable[Mapping[str, Any]]]

@@ -13,14 +13,6 @@ from typing import Final
 
 import msgspec
 
-from datamodel.cloudwatch.dashboards import NAME_LENGTH_MAX, check_body, check_name
-from datamodel.cloudwatch.errors import (
-    DashboardNotFound,
-    InvalidDashboard,
-    InvalidParameterValue,
-    MissingParameter,
-)
-from datamodel.cloudwatch.names import dashboard_arn
 from datamodel.listings import if_more, page_of
 from router.access.authorisation import is_checked
 from router.access.permissions.resources import TagKeys
@@ -28,6 +20,14 @@ from router.context import Call
 from router.services.cloudwatch.calls import Handler, Members, check_history_is_kept, require_action
 from runtime.history.dashboards import TAGS_TOPIC, TOPIC
 from runtime.history.table import Record
+from services.cloudwatch.dashboards import NAME_LENGTH_MAX, check_body, check_name
+from services.cloudwatch.errors import (
+    DashboardNotFound,
+    InvalidDashboard,
+    InvalidParameterValue,
+    MissingParameter,
+)
+from services.cloudwatch.names import dashboard_arn
 
 PACKED_BYTES_MAX: Final = 390_000
 """Maximum size of a compressed body, which must fit an item."""

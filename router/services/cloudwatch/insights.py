@@ -6,17 +6,17 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.catalog.insight_rows import PKC, PKT, SKC, InsightRow, rules_of
-from datamodel.catalog.tables.table_descriptions import table_arn
-from datamodel.cloudwatch.errors import InvalidNextToken, InvalidParameterValue
-from datamodel.cloudwatch.queries.plans import RULE_METRICS, Plan, rules_named
+from catalog.insight_rows import PKC, PKT, SKC, InsightRow, rules_of
+from catalog.tables.table_descriptions import table_arn
 from datamodel.listings import Listing
-from datamodel.metrics.series import MINUTE_S, minute_of
 from router.context import Call
 from router.services.cloudwatch.calls import Handler, Members, in_turns, require_action
 from router.tables.management import left_s
 from runtime.cluster.key_gate import key_refusal
 from runtime.history.contributors import CONTRIBUTORS_MAX, Contributions, Keys
+from services.cloudwatch.errors import InvalidNextToken, InvalidParameterValue
+from services.cloudwatch.queries.plans import RULE_METRICS, Plan, rules_named
+from services.metrics.series import MINUTE_S, minute_of
 
 RULES_PER_PAGE: Final = 500
 CONTRIBUTORS: Final = 10

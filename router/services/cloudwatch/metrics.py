@@ -8,29 +8,7 @@ from typing import Final
 
 import msgspec
 
-from datamodel.cloudwatch.errors import (
-    InvalidParameterCombination,
-    InvalidParameterValue,
-    LimitExceeded,
-    ValidationError,
-)
-from datamodel.cloudwatch.metric_data import metric_members, read_data, series_named
-from datamodel.cloudwatch.queries.evaluation import Result, Span, evaluate
-from datamodel.cloudwatch.queries.labels import LabelContext, label_of, timezone_offset_s
-from datamodel.cloudwatch.queries.lines import Message
-from datamodel.cloudwatch.queries.pages import DATAPOINTS_MAX, Scan
-from datamodel.cloudwatch.queries.plans import plan_queries
-from datamodel.cloudwatch.statistics import (
-    PLAIN,
-    Statistic,
-    parse_extended,
-    period_fault,
-    periods_of,
-    rounded_by_age,
-)
 from datamodel.listings import page_of
-from datamodel.metrics.series import HOUR_S, Series
-from datamodel.metrics.summaries import Summary
 from datamodel.protocols.steps import StepCounter, Steps
 from router.context import Call
 from router.services.cloudwatch.calls import (
@@ -43,6 +21,28 @@ from router.services.cloudwatch.calls import (
 from router.services.cloudwatch.insights import require_rules
 from runtime.history.metrics import Listed, Point, TooManySeries
 from runtime.history.queries import LISTED_S, Reader
+from services.cloudwatch.errors import (
+    InvalidParameterCombination,
+    InvalidParameterValue,
+    LimitExceeded,
+    ValidationError,
+)
+from services.cloudwatch.metric_data import metric_members, read_data, series_named
+from services.cloudwatch.queries.evaluation import Result, Span, evaluate
+from services.cloudwatch.queries.labels import LabelContext, label_of, timezone_offset_s
+from services.cloudwatch.queries.lines import Message
+from services.cloudwatch.queries.pages import DATAPOINTS_MAX, Scan
+from services.cloudwatch.queries.plans import plan_queries
+from services.cloudwatch.statistics import (
+    PLAIN,
+    Statistic,
+    parse_extended,
+    period_fault,
+    periods_of,
+    rounded_by_age,
+)
+from services.metrics.series import HOUR_S, Series
+from services.metrics.summaries import Summary
 
 STATISTICS_DATAPOINTS_MAX: Final = 1440
 LISTED_MAX: Final = 500

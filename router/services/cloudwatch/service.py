@@ -9,10 +9,6 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from typing import Any, Final
 
-from datamodel.cloudwatch.api.requests import read_request
-from datamodel.cloudwatch.api.shapes import MODEL
-from datamodel.cloudwatch.errors import Throttling
-from datamodel.cloudwatch.names import QUERY
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.services.cloudwatch import dashboards, insights, metrics
 from router.services.cloudwatch.alarms import operations as alarms
@@ -20,6 +16,10 @@ from router.services.cloudwatch.alarms import tags
 from router.services.cloudwatch.calls import Handler, Members, in_turns
 from router.services.serving import Implementation, ServiceCall
 from runtime.history.table import HistoryUnavailable
+from services.cloudwatch.api.requests import read_request
+from services.cloudwatch.api.shapes import MODEL
+from services.cloudwatch.errors import Throttling
+from services.cloudwatch.names import QUERY
 
 HANDLERS: Final[Mapping[str, Handler]] = {
     **alarms.HANDLERS,

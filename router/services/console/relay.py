@@ -5,10 +5,9 @@ from typing import Any
 import grpc
 from msgspec import Struct, json
 
-from datamodel.advice import hot_keys
+from catalog.access_rows import AuthMode
+from catalog.rows import ADMIN_LEASE
 from datamodel.api.shapes import decode_request
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.rows import ADMIN_LEASE
 from datamodel.errors import (
     AccessDeniedError,
     DynamoDBError,
@@ -19,6 +18,7 @@ from router.access.permissions.item_keys import ReadKeys
 from router.access.permissions.resources import check_table
 from router.context import Call
 from runtime.process.relay import ADDRESS, ANY_TABLE, Relayed
+from services.advice import hot_keys
 
 
 class _Place(Struct):

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from datamodel.catalog.identities.console_sessions import sign_out
+from catalog.identities.console_sessions import sign_out
 from datamodel.errors import (
     DynamoDBError,
     ServiceUnavailableError,

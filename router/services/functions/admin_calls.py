@@ -5,14 +5,14 @@ from typing import Final
 import grpc
 from msgspec import msgpack
 
-from datamodel.catalog.rows import ADMIN_LEASE
+from catalog.rows import ADMIN_LEASE
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
-from datamodel.services.triggers.errors import InvalidValue, Throttled
 from router.context import Services
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.process.admin_line import TIMEOUT_S
 from runtime.process.relay import ADDRESS, TRIGGERS_PATH
 from runtime.triggers.calls import SEAL_CONTEXT, Envelope, Reply, Request
+from services.triggers.errors import InvalidValue, Throttled
 
 _ERRORS: Final[dict[int, type[DynamoDBError]]] = {400: InvalidValue, 429: Throttled}
 

@@ -5,18 +5,18 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
-from datamodel.catalog.triggers.rows import LATEST, FunctionRow, MappingRow, Members
-from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
+from catalog.triggers.rows import LATEST, FunctionRow, MappingRow, Members
+from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
 from datamodel.listings import page_of
 from datamodel.policies.variables import ContextValue
-from datamodel.services.triggers.errors import InvalidValue, NotFound, StorageFull
-from datamodel.services.triggers.functions import Account, Reference
-from datamodel.services.triggers.versions import VERSIONS_MAX, Share, shares_of
 from router.access.authorisation import decide, is_checked, require
 from router.access.permissions.resources import TagKeys
 from router.services.serving import ServiceCall
 from runtime.cluster.catalog import RowWrite, insert, update
 from runtime.triggers.roles import ExecutionRoles
+from services.triggers.errors import InvalidValue, NotFound, StorageFull
+from services.triggers.functions import Account, Reference
+from services.triggers.versions import VERSIONS_MAX, Share, shares_of
 
 PAGE_ROWS: Final = 50
 """AWS's most functions, versions, aliases or layers in one answer."""

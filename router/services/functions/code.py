@@ -3,14 +3,14 @@
 from base64 import b64decode
 from typing import Final
 
-from datamodel.catalog.triggers.rows import Code, Members
+from catalog.triggers.rows import Code, Members
 from datamodel.policies.prefixes import S3_ARN
-from datamodel.services.triggers.errors import InvalidValue
-from datamodel.services.triggers.functions import REMOTE_ARN, refuse_unsupported
 from router.access.authorisation import require
 from router.services.functions.admin_calls import ask_admin
 from router.services.functions.calls import LambdaCall
 from runtime.triggers.calls import PrepareCode
+from services.triggers.errors import InvalidValue
+from services.triggers.functions import REMOTE_ARN, refuse_unsupported
 
 UPLOAD_S: Final = 60.0
 """The extra time that the admin gets to download, check and store a zip file of up to 50 MB."""

@@ -4,17 +4,7 @@ from base64 import b64encode
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.triggers.rows import LATEST, Code, FunctionRow, MappingRow, Members
-from datamodel.services.triggers.errors import Conflict, InvalidValue, StaleRevision
-from datamodel.services.triggers.functions import (
-    FUNCTIONS_MAX,
-    Reference,
-    describe_function,
-    function_settings,
-)
-from datamodel.services.triggers.layers import check_layers
-from datamodel.services.triggers.requests import checked_tags
-from datamodel.services.triggers.versions import chosen
+from catalog.triggers.rows import LATEST, Code, FunctionRow, MappingRow, Members
 from router.access.authorisation import require
 from router.services.functions.admin_calls import ask_admin
 from router.services.functions.calls import PAGE_ROWS, LambdaCall
@@ -24,6 +14,16 @@ from router.services.functions.versions import delete_version, page_of_versions,
 from runtime.cluster.catalog import remove
 from runtime.triggers.calls import Invoke
 from runtime.triggers.roles import LAMBDA
+from services.triggers.errors import Conflict, InvalidValue, StaleRevision
+from services.triggers.functions import (
+    FUNCTIONS_MAX,
+    Reference,
+    describe_function,
+    function_settings,
+)
+from services.triggers.layers import check_layers
+from services.triggers.requests import checked_tags
+from services.triggers.versions import chosen
 
 NAME_LENGTH_MAX: Final = 64
 """AWS's limit for a function's name."""

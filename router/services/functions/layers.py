@@ -3,10 +3,14 @@
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.triggers.rows import FunctionRow, Members
-from datamodel.catalog.triggers.version_rows import LayerRow
-from datamodel.services.triggers.errors import InvalidValue, NotFound
-from datamodel.services.triggers.layers import (
+from catalog.triggers.rows import FunctionRow, Members
+from catalog.triggers.version_rows import LayerRow
+from router.access.authorisation import require
+from router.services.functions.calls import PAGE_ROWS, LambdaCall
+from router.services.functions.code import prepare
+from runtime.cluster.catalog import remove, unchanged
+from services.triggers.errors import InvalidValue, NotFound
+from services.triggers.layers import (
     LAYER_SETTINGS,
     describe_layer,
     is_compatible,
@@ -14,10 +18,6 @@ from datamodel.services.triggers.layers import (
     layers_named,
     list_layer,
 )
-from router.access.authorisation import require
-from router.services.functions.calls import PAGE_ROWS, LambdaCall
-from router.services.functions.code import prepare
-from runtime.cluster.catalog import remove, unchanged
 
 
 def with_layers(call: LambdaCall, function: FunctionRow) -> FunctionRow:

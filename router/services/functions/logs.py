@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from datamodel.catalog.triggers.rows import FunctionRow, Members
+from catalog.triggers.rows import FunctionRow, Members
 from datamodel.errors import (
     DynamoDBError,
     ResourceNotFoundError,
@@ -14,11 +14,11 @@ from datamodel.errors import (
     ValidationError,
 )
 from datamodel.listings import if_more, page_of
-from datamodel.services.triggers.functions import LOG_GROUP_PREFIX
 from router.access.authorisation import require
 from router.services.serving import Handler, Implementation, ServiceCall
 from runtime.history.table import HistoryUnavailable
 from runtime.triggers.store import TriggerStore
+from services.triggers.functions import LOG_GROUP_PREFIX
 
 
 class _Filter(msgspec.Struct, rename="camel", forbid_unknown_fields=True):

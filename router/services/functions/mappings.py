@@ -3,9 +3,8 @@
 from dataclasses import replace
 from typing import Final
 
-from datamodel.api.stream_arns import parse_stream_arn
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.triggers.rows import (
+from catalog.rows import StreamRow
+from catalog.triggers.rows import (
     LATEST,
     FunctionRow,
     MappingRow,
@@ -14,22 +13,23 @@ from datamodel.catalog.triggers.rows import (
     WorkerRow,
     is_in_force,
 )
+from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import DynamoDBError
-from datamodel.services.triggers.errors import Conflict, InvalidValue, NotFound
-from datamodel.services.triggers.mappings import (
+from router.access.permissions.streams import known_stream
+from router.services.functions.admin_calls import ask_admin
+from router.services.functions.calls import LambdaCall
+from runtime.cluster.catalog import insert, remove
+from runtime.triggers.calls import CheckDestination
+from services.triggers.errors import Conflict, InvalidValue, NotFound
+from services.triggers.mappings import (
     MAPPINGS_MAX,
     describe_mapping,
     mapping_settings,
     service_of,
     source_arn,
 )
-from datamodel.services.triggers.requests import checked_tags
-from datamodel.services.triggers.versions import shares_of
-from router.access.permissions.streams import known_stream
-from router.services.functions.admin_calls import ask_admin
-from router.services.functions.calls import LambdaCall
-from runtime.cluster.catalog import insert, remove
-from runtime.triggers.calls import CheckDestination
+from services.triggers.requests import checked_tags
+from services.triggers.versions import shares_of
 
 PAGE_MAPPINGS: Final = 100
 """AWS's most mappings in one answer."""

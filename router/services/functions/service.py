@@ -4,16 +4,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from catalog.rows import ADMIN_LEASE, SettingRow
+from catalog.triggers.rows import Members
 from datamodel.api.lambda_routes import PROTOCOL
-from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
-from datamodel.catalog.triggers.rows import Members
 from datamodel.errors import DynamoDBError, UnknownOperationError
-from datamodel.services.triggers import requests
 from router.services.functions import functions, layers, mappings, versions
 from router.services.functions.calls import LambdaCall
 from router.services.serving import Handler, Implementation, ServiceCall
 from router.tables.management import WRITE_ATTEMPTS_MAX, hold
 from runtime.cluster.catalog import WritePlan
+from services.triggers import requests
 
 _IN_HEADERS: Final = {"InvocationType": b"x-amz-invocation-type", "LogType": b"x-amz-log-type"}
 

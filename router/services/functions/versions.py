@@ -6,11 +6,13 @@ Each change also writes the function's own row. That orders them, so an alias ne
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.triggers.rows import LATEST, FunctionRow, Members
-from datamodel.catalog.triggers.version_rows import AliasRow, VersionRow, qualified_key
-from datamodel.services.triggers.errors import Conflict, InvalidValue, NotFound, StaleRevision
-from datamodel.services.triggers.functions import describe_function, refuse_unsupported
-from datamodel.services.triggers.versions import (
+from catalog.triggers.rows import LATEST, FunctionRow, Members
+from catalog.triggers.version_rows import AliasRow, VersionRow, qualified_key
+from router.services.functions.calls import PAGE_ROWS, LambdaCall
+from runtime.cluster.catalog import remove
+from services.triggers.errors import Conflict, InvalidValue, NotFound, StaleRevision
+from services.triggers.functions import describe_function, refuse_unsupported
+from services.triggers.versions import (
     alias_of,
     aliases_of,
     check_alias,
@@ -19,8 +21,6 @@ from datamodel.services.triggers.versions import (
     new_version,
     versions_of,
 )
-from router.services.functions.calls import PAGE_ROWS, LambdaCall
-from runtime.cluster.catalog import remove
 
 
 def _with_id(call: LambdaCall, function: FunctionRow) -> FunctionRow:

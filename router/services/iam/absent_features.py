@@ -6,12 +6,9 @@ Terraform and clean-up scripts ask them before they delete a user or a role. The
 from collections.abc import Mapping
 from typing import Final
 
+from catalog.identities.rows import Role, User
 from datamodel.api.query_errors import (
     NoSuchEntity,
-)
-from datamodel.catalog.identities.rows import (
-    Role,
-    User,
 )
 from router.services.iam.calls import Handler, IamCall, Result
 

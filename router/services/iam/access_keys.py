@@ -5,19 +5,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.identities.ids import new_key_id, new_secret
+from catalog.identities.rows import ROOT_ID, AccessKey, KeyUse, User
+from catalog.identities.rules import check_quota
 from datamodel.api.query_errors import (
     InvalidInput,
     NoSuchEntity,
-)
-from datamodel.catalog.identities.ids import new_key_id, new_secret
-from datamodel.catalog.identities.rows import (
-    ROOT_ID,
-    AccessKey,
-    KeyUse,
-    User,
-)
-from datamodel.catalog.identities.rules import (
-    check_quota,
 )
 from datamodel.errors import AccessDeniedError
 from datamodel.formatting import iso_time

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Final
 
-from datamodel.catalog.identities.built_in_policies import built_in_policies
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import (
+from catalog.identities.built_in_policies import built_in_policies
+from catalog.identities.directory import Directory
+from catalog.identities.rows import (
     ROOT_ID,
     Entity,
     Group,
@@ -15,11 +15,7 @@ from datamodel.catalog.identities.rows import (
     Role,
     User,
 )
-from datamodel.catalog.identities.rules import (
-    INLINE_SIZE_MAX,
-    POLICY_VERSIONS_MAX,
-    QUOTAS,
-)
+from catalog.identities.rules import INLINE_SIZE_MAX, POLICY_VERSIONS_MAX, QUOTAS
 from router.services.iam.calls import NOUNS, Handler, IamCall, Result
 from router.services.iam.descriptions import (
     attachment_list,

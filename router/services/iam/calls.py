@@ -10,10 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from datamodel.api.query_errors import InvalidInput, InvalidParameter, NoSuchEntity
-from datamodel.catalog.identities.directory import Directory, Draft
-from datamodel.catalog.identities.ids import RandomBytes, new_entity_id
-from datamodel.catalog.identities.rows import (
+from catalog.identities.directory import Directory, Draft
+from catalog.identities.ids import RandomBytes, new_entity_id
+from catalog.identities.rows import (
     Entity,
     EntityT,
     Group,
@@ -24,8 +23,9 @@ from datamodel.catalog.identities.rows import (
     Role,
     User,
 )
-from datamodel.catalog.identities.rules import check_storable
-from datamodel.catalog.identities.tags import with_tags
+from catalog.identities.rules import check_storable
+from catalog.identities.tags import with_tags
+from datamodel.api.query_errors import InvalidInput, InvalidParameter, NoSuchEntity
 from datamodel.errors import AccessDeniedError
 from datamodel.policies.principals import Principal, PrincipalKind
 from router.services.iam.condition_keys import ConditionKeys

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from datamodel.catalog.identities.rows import Entity, Identity
+from catalog.identities.rows import Entity, Identity
 from datamodel.policies.variables import ContextValue, tag_value
 
 _KNOWS_BOUNDARY: Final = frozenset(

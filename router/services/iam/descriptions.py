@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterable
 from urllib.parse import quote
 
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import Entity, Identity, ManagedPolicy, PolicyVersion, Role
+from catalog.identities.directory import Directory
+from catalog.identities.rows import Entity, Identity, ManagedPolicy, PolicyVersion, Role
 from datamodel.formatting import iso_time
 from datamodel.policies.bindings import show_principals
 from router.services.iam.calls import NOUNS, Result

@@ -5,17 +5,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from datamodel.catalog.identities.rows import (
-    ROOT_ID,
-    Group,
-    Identity,
-    Role,
-    User,
-)
-from datamodel.catalog.identities.rules import (
-    check_identity_unused,
-    check_quota,
-)
+from catalog.identities.rows import ROOT_ID, Group, Identity, Role, User
+from catalog.identities.rules import check_identity_unused, check_quota
 from datamodel.formatting import iso_time
 from datamodel.policies.bindings import bind_principals
 from datamodel.policies.documents import PolicyKind, parse_new_policy, policy_size

@@ -5,19 +5,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.identities.rows import Group, Identity, ManagedPolicy, Role, User
+from catalog.identities.rules import check_inline_size, check_quota
 from datamodel.api.query_errors import (
     NoSuchEntity,
-)
-from datamodel.catalog.identities.rows import (
-    Group,
-    Identity,
-    ManagedPolicy,
-    Role,
-    User,
-)
-from datamodel.catalog.identities.rules import (
-    check_inline_size,
-    check_quota,
 )
 from datamodel.policies.documents import PolicyKind, parse_new_policy
 from router.services.iam.calls import NOUNS, Handler, IamCall, Result, checked_arn, for_kinds

@@ -5,21 +5,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.identities.built_in_policies import built_in_policies
+from catalog.identities.rows import Identity, ManagedPolicy, PolicyVersion
+from catalog.identities.rules import POLICY_VERSIONS_MAX, check_policy_unused, check_quota
 from datamodel.api.query_errors import (
     DeleteConflict,
     LimitExceeded,
     NoSuchEntity,
-)
-from datamodel.catalog.identities.built_in_policies import built_in_policies
-from datamodel.catalog.identities.rows import (
-    Identity,
-    ManagedPolicy,
-    PolicyVersion,
-)
-from datamodel.catalog.identities.rules import (
-    POLICY_VERSIONS_MAX,
-    check_policy_unused,
-    check_quota,
 )
 from datamodel.errors import AccessDeniedError
 from datamodel.policies.documents import PolicyKind, parse_new_policy, policy_size

@@ -6,16 +6,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.identities.rows import OidcProvider
+from catalog.identities.rules import check_quota
 from datamodel.api.query_errors import (
     InvalidInput,
     InvalidParameter,
     NoSuchEntity,
-)
-from datamodel.catalog.identities.rows import (
-    OidcProvider,
-)
-from datamodel.catalog.identities.rules import (
-    check_quota,
 )
 from datamodel.formatting import iso_time
 from router.services.iam.calls import Handler, IamCall, Result

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from hashlib import sha256
 from typing import Final, TypeVar
 
+from catalog.identities.rows import EntityT
 from datamodel.api.query_errors import InvalidParameter
-from datamodel.catalog.identities.rows import EntityT
 from datamodel.listings import Listing, page_of
 from router.services.iam.calls import IamCall, Result
 

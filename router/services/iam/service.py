@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, ClassVar, Final
 
+from catalog.identities.directory import Draft
 from datamodel.api.identity_requests import IAM
 from datamodel.api.query_errors import MalformedPolicyDocument, Throttling
-from datamodel.catalog.identities.directory import Draft
 from datamodel.errors import ServiceUnavailableError, UnrecognizedClientError
 from datamodel.policies.documents import MalformedPolicy
 from datamodel.policies.principals import PrincipalKind

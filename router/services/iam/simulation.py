@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from catalog.identities.rows import Identity
 from datamodel.api.query_errors import InvalidInput
-from datamodel.catalog.identities.rows import Identity
 from datamodel.policies.documents import PolicyKind
 from datamodel.policies.explanations import Explanation, context_keys, explain, statement_positions
 from datamodel.policies.grammar import account_of

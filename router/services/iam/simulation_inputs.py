@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from catalog.identities.directory import Directory
+from catalog.identities.permissions import managed_policy, user_principal
+from catalog.identities.rows import Group, Identity, ManagedPolicy, Role, User
 from datamodel.api.query_errors import InvalidInput, NoSuchEntity
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.permissions import managed_policy, user_principal
-from datamodel.catalog.identities.rows import Group, Identity, ManagedPolicy, Role, User
 from datamodel.policies import operands
 from datamodel.policies.documents import MalformedPolicy, Policy, PolicyKind, parse_policy
 from datamodel.policies.grammar import MAX_DOCUMENT_LENGTH

@@ -3,14 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from datamodel.catalog.identities.rows import (
-    Entity,
-    ManagedPolicy,
-    OidcProvider,
-    Role,
-    User,
-)
-from datamodel.catalog.identities.tags import with_tags, without_tags
+from catalog.identities.rows import Entity, ManagedPolicy, OidcProvider, Role, User
+from catalog.identities.tags import with_tags, without_tags
 from router.services.iam.calls import Handler, IamCall, Result, for_kinds
 from router.services.iam.descriptions import (
     tag_list,

@@ -2,13 +2,13 @@
 
 from typing import Final
 
-from datamodel.catalog.kms.rows import ALIASES_MAX, KmsAlias, KmsKey
+from catalog.kms.rows import ALIASES_MAX, KmsAlias, KmsKey
 from datamodel.errors import ValidationError
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.directory import ALIAS_PREFIX
-from datamodel.services.kms.errors import AlreadyExists, InvalidAliasName, LimitExceeded
-from datamodel.services.kms.requests import Members
 from router.services.kms.calls import KmsCall
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.directory import ALIAS_PREFIX
+from services.kms.errors import AlreadyExists, InvalidAliasName, LimitExceeded
+from services.kms.requests import Members
 
 ALIASES_PER_KEY_MAX: Final = 50
 """Maximum aliases of one key. It is AWS's default quota."""

@@ -4,25 +4,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
-from datamodel.catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey, KmsRow, RotationType
+from catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey, KmsRow, RotationType
 from datamodel.errors import AccessDeniedError
 from datamodel.listings import Listing, if_more
 from datamodel.policies.documents import Policy
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.directory import KeyDirectory
-from datamodel.services.kms.errors import InvalidMarker
-from datamodel.services.kms.policies import (
-    READING,
-    allows_child,
-    allows_context,
-    also_allowing,
-    key_policy,
-)
-from datamodel.services.kms.requests import Members
 from router.access.authorisation import decide, is_checked, require
 from router.services.serving import ServiceCall
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.directory import KeyDirectory
+from services.kms.errors import InvalidMarker
+from services.kms.policies import READING, allows_child, allows_context, also_allowing, key_policy
+from services.kms.requests import Members
 
 PAGE_ENTRIES: Final = 100
 """Entries in a page of a listing if the request has no `Limit`. It is AWS's default for ListKeys."""

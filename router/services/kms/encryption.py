@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
+from catalog.kms.rows import KeyMaterial, KmsKey
 from datamodel.errors import ValidationError
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.errors import IncorrectKey, KeyUnavailable
-from datamodel.services.kms.requests import SYMMETRIC, Members, required
 from router.services.kms.calls import KmsCall
 from runtime.access.kms_cipher import key_id_of
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.errors import IncorrectKey, KeyUnavailable
+from services.kms.requests import SYMMETRIC, Members, required
 
 _DATA_KEY_BYTES: Final = {"AES_128": 16, "AES_256": 32}
 _RE_ENCRYPT_ACTIONS: Final = {"Source": "ReEncryptFrom", "Destination": "ReEncryptTo"}

@@ -5,14 +5,14 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.kms.rows import GRANTS_MAX, Constraints, KmsGrant, KmsKey
+from catalog.kms.rows import GRANTS_MAX, Constraints, KmsGrant, KmsKey
 from datamodel.errors import ValidationError
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.errors import InvalidGrantToken, LimitExceeded, NotFound, Unsupported
-from datamodel.services.kms.policies import EQUALS, SUBSET, also_allowing, principal_id
-from datamodel.services.kms.requests import Members, required
 from router.access.authorisation import require
 from router.services.kms.calls import KmsCall
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.errors import InvalidGrantToken, LimitExceeded, NotFound, Unsupported
+from services.kms.policies import EQUALS, SUBSET, also_allowing, principal_id
+from services.kms.requests import Members, required
 
 CONSTRAINT_PAIRS_MAX: Final = 8
 CONSTRAINT_LENGTH_MAX: Final = 384

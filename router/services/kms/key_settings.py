@@ -3,14 +3,14 @@
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.kms.rows import KmsKey
 from datamodel.policies.bindings import show_principals
-from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.errors import InvalidTags, MalformedPolicyDocument, NotFound
-from datamodel.services.kms.policies import checked_policy, key_policy
-from datamodel.services.kms.requests import Members, checked_tags
 from router.access.authorisation import decide, is_checked
 from router.services.kms.calls import KmsCall
+from services.kms.condition_keys import KmsConditionKeys
+from services.kms.errors import InvalidTags, MalformedPolicyDocument, NotFound
+from services.kms.policies import checked_policy, key_policy
+from services.kms.requests import Members, checked_tags
 
 POLICY_NAME: Final = "default"
 TAGS_MAX: Final = 50

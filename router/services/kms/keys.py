@@ -3,13 +3,13 @@
 from typing import Final
 from uuid import UUID
 
-from datamodel.catalog.kms.rows import DAY_MS, KEYS_MAX, KeyMaterial, KmsKey
+from catalog.kms.rows import DAY_MS, KEYS_MAX, KeyMaterial, KmsKey
 from datamodel.errors import ValidationError
-from datamodel.services.kms.errors import InvalidState, LimitExceeded
-from datamodel.services.kms.policies import default_policy
-from datamodel.services.kms.requests import SYMMETRIC, Members
 from router.services.kms.calls import KmsCall
 from router.services.kms.key_settings import with_policy, with_tags
+from services.kms.errors import InvalidState, LimitExceeded
+from services.kms.policies import default_policy
+from services.kms.requests import SYMMETRIC, Members
 
 PENDING_DAYS: Final = range(7, 31)
 """The waiting periods that ScheduleKeyDeletion accepts, as on AWS."""

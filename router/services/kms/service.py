@@ -5,24 +5,24 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.kms.rows import KmsKey
 from datamodel.errors import DynamoDBError
-from datamodel.services.kms import requests
-from datamodel.services.kms.errors import (
-    DependencyTimeout,
-    DryRun,
-    InvalidCiphertext,
-    KeyUnavailable,
-    Unsupported,
-)
-from datamodel.services.kms.requests import Members
 from router.services.kms import aliases, encryption, grants, key_settings, keys
 from router.services.kms.calls import KmsCall
 from router.services.serving import Handler, Implementation, ServiceCall
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WritePlan
 from runtime.cluster.catalog_view import CatalogView
+from services.kms import requests
+from services.kms.errors import (
+    DependencyTimeout,
+    DryRun,
+    InvalidCiphertext,
+    KeyUnavailable,
+    Unsupported,
+)
+from services.kms.requests import Members
 
 ATTEMPTS_MAX: Final = 20
 """Attempts at an operation whose write conflicts. Clients may change one key from several routers at once, and

@@ -4,19 +4,23 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 from uuid import UUID
 
-from datamodel.catalog.scaling import activities
-from datamodel.catalog.scaling.rows import TARGETS
-from datamodel.catalog.scaling.targets import (
-    NAMESPACE,
-    TARGETS_MAX,
-    Place,
-    ScalableTarget,
-    place_of,
+from catalog.scaling import activities
+from catalog.scaling.rows import TARGETS
+from catalog.scaling.targets import NAMESPACE, TARGETS_MAX, Place, ScalableTarget, place_of
+from router.context import Call
+from router.services.scaling.target_rows import (
+    change_target,
+    fetch_activities,
+    fetch_targets,
+    left_s,
+    now_ms,
 )
-from datamodel.services.scaling import policies, registration, scheduled_actions
-from datamodel.services.scaling.faults import LimitExceeded, TargetNotFound
-from datamodel.services.scaling.pages import POLICIES_PAGE_MAX, check_filter, requested_page
-from datamodel.services.scaling.requests import (
+from router.services.serving import Handler
+from router.tables.lookup import fetch_table
+from services.scaling import policies, registration, scheduled_actions
+from services.scaling.faults import LimitExceeded, TargetNotFound
+from services.scaling.pages import POLICIES_PAGE_MAX, check_filter, requested_page
+from services.scaling.requests import (
     DeleteScalingPolicy,
     DeleteScheduledAction,
     DescribeScalableTargets,
@@ -31,16 +35,6 @@ from datamodel.services.scaling.requests import (
     TargetRequest,
     UntagResource,
 )
-from router.context import Call
-from router.services.scaling.target_rows import (
-    change_target,
-    fetch_activities,
-    fetch_targets,
-    left_s,
-    now_ms,
-)
-from router.services.serving import Handler
-from router.tables.lookup import fetch_table
 
 
 async def register_scalable_target(request: RegisterScalableTarget, call: Call) -> dict[str, Any]:

@@ -4,15 +4,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from datamodel.catalog.scaling.targets import ScalableTarget
+from catalog.scaling.targets import ScalableTarget
 from datamodel.errors import DynamoDBError
-from datamodel.services.scaling.faults import (
-    AccessDenied,
-    InvalidRequest,
-    ServiceFailure,
-    UnknownOperation,
-)
-from datamodel.services.scaling.requests import DescribeRequest, Request, TargetRequest, decode
 from router.access.authentication import admit_json
 from router.access.authorisation import authorise
 from router.access.permissions.gate import authorise_request
@@ -22,6 +15,8 @@ from router.services.scaling.operations import HANDLERS
 from router.services.scaling.target_rows import fetch_targets
 from router.services.serving import Implementation, ServiceCall
 from runtime.cluster.catalog import CatalogUnavailable
+from services.scaling.faults import AccessDenied, InvalidRequest, ServiceFailure, UnknownOperation
+from services.scaling.requests import DescribeRequest, Request, TargetRequest, decode
 
 BODY_BYTES_MAX: Final = 256 << 10
 """The largest request. Every valid one is much smaller."""

@@ -3,10 +3,9 @@
 from collections.abc import Callable
 from typing import Final
 
-from datamodel.api.operations import SCALING_PREFIX
-from datamodel.catalog.alarms.rows import Account, AlarmRow
-from datamodel.catalog.scaling.activities import Activities
-from datamodel.catalog.scaling.rows import (
+from catalog.alarms.rows import Account, AlarmRow
+from catalog.scaling.activities import Activities
+from catalog.scaling.rows import (
     ACTIVITIES,
     TARGETS,
     ScalingRow,
@@ -14,15 +13,16 @@ from datamodel.catalog.scaling.rows import (
     read_target,
     target_row,
 )
-from datamodel.catalog.scaling.targets import Place, ScalableTarget, is_resource
-from datamodel.services.alarms.tracking import keep_alarms
-from datamodel.services.scaling.faults import ConcurrentUpdate
-from datamodel.services.scaling.policies import ALARM_KINDS
+from catalog.scaling.targets import Place, ScalableTarget, is_resource
+from datamodel.api.operations import SCALING_PREFIX
 from router.access.authorisation import authorise
 from router.access.permissions.scaling import check_target
 from router.context import Call
 from runtime.cluster.catalog import RowWrite, WriteContention, WritePlan, insert, remove, update
 from runtime.history.alarms import writes_of
+from services.alarms.tracking import keep_alarms
+from services.scaling.faults import ConcurrentUpdate
+from services.scaling.policies import ALARM_KINDS
 
 ATTEMPTS_MAX: Final = 50
 """Maximum attempts to read and write conditionally. Each failed one means that another writer succeeded."""

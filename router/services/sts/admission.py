@@ -6,8 +6,8 @@ sessions before switching to `enforce`. The checks therefore run in every mode, 
 
 from collections.abc import Mapping
 
-from datamodel.catalog.identities.permissions import trust_policy_of
-from datamodel.catalog.identities.rows import Role
+from catalog.identities.permissions import trust_policy_of
+from catalog.identities.rows import Role
 from datamodel.errors import AccessDeniedError, DynamoDBError
 from datamodel.policies.principals import Principal, PrincipalKind
 from router.access.authorisation import decide

@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from catalog.identities.directory import Directory
+from catalog.identities.rows import ManagedPolicy, Role
+from catalog.identities.sessions import Session
 from datamodel.api.query_errors import InvalidParameter, MalformedPolicyDocument
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import ManagedPolicy, Role
-from datamodel.catalog.identities.sessions import Session
 from datamodel.policies.documents import (
     MAX_SESSION_POLICIES_SIZE,
     MalformedPolicy,

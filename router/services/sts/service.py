@@ -6,11 +6,11 @@ from typing import Any, Final, TypeAlias
 
 from msgspec.structs import replace
 
+from catalog.identities.ids import SESSION_KEY_PREFIX, new_key_id, new_secret
+from catalog.identities.rows import ROOT_ID
+from catalog.identities.sessions import Session, session_arn
 from datamodel.api.identity_requests import STS
 from datamodel.api.query_errors import InvalidParameter
-from datamodel.catalog.identities.ids import SESSION_KEY_PREFIX, new_key_id, new_secret
-from datamodel.catalog.identities.rows import ROOT_ID
-from datamodel.catalog.identities.sessions import Session, session_arn
 from datamodel.errors import AccessDeniedError, ServiceUnavailableError
 from datamodel.formatting import iso_time
 from datamodel.policies.principals import PrincipalKind

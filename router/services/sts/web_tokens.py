@@ -8,10 +8,10 @@ import jwt
 import msgspec
 from msgspec import Meta, field
 
+from catalog.identities.directory import Directory
+from catalog.identities.rows import OidcProvider
 from datamodel.api.identity_requests import STS
 from datamodel.api.query_errors import InvalidParameter
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import OidcProvider
 from datamodel.policies.principals import Principal, PrincipalKind
 from datamodel.policies.variables import ContextValue
 from router.services.sts.discovery import Jwk

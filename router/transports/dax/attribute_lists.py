@@ -9,10 +9,10 @@ from contextlib import suppress
 from hashlib import sha256
 from typing import Final
 
-from datamodel.catalog.dax.rows import AttributeListRow
-from datamodel.dax.cbor import encode
+from catalog.dax.rows import AttributeListRow
 from datamodel.errors import ServiceUnavailableError, ValidationError
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert
+from services.dax.wire.cbor import encode
 
 EMPTY: Final = 1
 """The number that DAX's protocol has for the list without names."""

@@ -8,10 +8,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from datamodel.catalog.dax.rows import DaxCluster, DaxConfiguration, cluster_arn
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.dax.cbor import Malformed
-from datamodel.dax.items import Item, decode_values, encode_key, encode_values
+from catalog.dax.rows import DaxCluster, DaxConfiguration, cluster_arn
+from catalog.tables.encryption import check_is_accessible
 from datamodel.errors import (
     AccessDeniedError,
     DynamoDBError,
@@ -19,7 +17,6 @@ from datamodel.errors import (
     ServiceUnavailableError,
 )
 from datamodel.items.key_encoding import KeySchema
-from datamodel.metrics.series import CLUSTER, Series, series_of
 from router.access.authorisation import decide, is_checked, require
 from router.context import Dispatch
 from router.routing.partition_map import TableEntry
@@ -31,6 +28,9 @@ from router.transports.dax.node import Node
 from router.transports.shedding import count_shed
 from router.transports.translating import in_thread
 from runtime.time_bounds import DEADLINE_S
+from services.dax.wire.cbor import Malformed
+from services.dax.wire.items import Item, decode_values, encode_key, encode_values
+from services.metrics.series import CLUSTER, Series, series_of
 
 Members: TypeAlias = dict[str, Any]
 _Result = TypeVar("_Result")

@@ -11,16 +11,6 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Final
 
-from datamodel.dax.answers import SUCCESS, error_answer
-from datamodel.dax.cbor import Malformed, Scanner, decode_all, encode
-from datamodel.dax.methods import (
-    GREETING_VALUES,
-    HEAD_BYTES,
-    MAGIC,
-    METHODS_BY_HEAD,
-    Method,
-    find_method,
-)
 from datamodel.errors import (
     AccessDeniedError,
     DynamoDBError,
@@ -38,6 +28,16 @@ from router.transports.dax.node import Node
 from router.transports.shedding import ABANDONED_AFTER_S, is_abandoned
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.time_bounds import DEADLINE_S
+from services.dax.wire.answers import SUCCESS, error_answer
+from services.dax.wire.cbor import Malformed, Scanner, decode_all, encode
+from services.dax.wire.methods import (
+    GREETING_VALUES,
+    HEAD_BYTES,
+    MAGIC,
+    METHODS_BY_HEAD,
+    Method,
+    find_method,
+)
 
 log = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ the key changed, and in any case until clients have forgotten the old schema.
 
 from typing import Final
 
-from datamodel.catalog.dax.rows import KeySchemaRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.dax.rows import KeySchemaRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ServiceUnavailableError, ValidationError
 from runtime.cluster.catalog import (
     CatalogClient,

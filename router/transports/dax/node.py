@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from zlib_ng.zlib_ng import crc32
 
-from datamodel.catalog.dax.rows import CONFIGURATION, DaxCluster, DaxConfiguration, DaxNodeRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.dax.rows import CONFIGURATION, DaxCluster, DaxConfiguration, DaxNodeRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ResourceNotFoundError
 from router.access.authorisation import is_checked
 from router.access.permissions.table_keys import require_for_table

@@ -41,7 +41,7 @@ from itertools import islice
 from math import inf
 from typing import Final
 
-from datamodel.catalog.dax.rows import CONFIGURATION, DaxConfiguration, DaxNodeRow
+from catalog.dax.rows import CONFIGURATION, DaxConfiguration, DaxNodeRow
 from datamodel.errors import DynamoDBError
 from router.transports.dax.cache import Cache
 from router.transports.dax.doubts import DOUBTED_TTL_S, Doubts

@@ -4,11 +4,16 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from datamodel.catalog.dax.rows import ITEM_TTL, QUERY_TTL
-from datamodel.dax import answers
-from datamodel.dax.cbor import Encoded, encode
-from datamodel.dax.expressions import ExpressionWriter, read_paths
-from datamodel.dax.items import (
+from catalog.dax.rows import ITEM_TTL, QUERY_TTL
+from datamodel.errors import ValidationError
+from datamodel.limits import BATCH_GET_KEYS_MAX
+from router.access.authorisation import is_checked
+from router.transports.dax.cache import Entry, Flight
+from router.transports.dax.call import DaxCall, Members, Table
+from services.dax.wire import answers
+from services.dax.wire.cbor import Encoded, encode
+from services.dax.wire.expressions import ExpressionWriter, read_paths
+from services.dax.wire.items import (
     Item,
     decode_index_key,
     decode_key,
@@ -16,12 +21,7 @@ from datamodel.dax.items import (
     encode_key,
     project,
 )
-from datamodel.dax.methods import Column, Options, read_options, rows_of, without_implied_select
-from datamodel.errors import ValidationError
-from datamodel.limits import BATCH_GET_KEYS_MAX
-from router.access.authorisation import is_checked
-from router.transports.dax.cache import Entry, Flight
-from router.transports.dax.call import DaxCall, Members, Table
+from services.dax.wire.methods import Column, Options, read_options, rows_of, without_implied_select
 
 
 def _cached(call: DaxCall, key: bytes, ttl_s: float) -> Entry | None:

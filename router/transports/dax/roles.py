@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from datamodel.catalog.dax.rows import SERVICE_PRINCIPAL, DaxCluster, cluster_arn
-from datamodel.catalog.identities.permissions import trusts_service
-from datamodel.catalog.identities.rows import Role
-from datamodel.catalog.identities.sessions import Session, session_principal
+from catalog.dax.rows import SERVICE_PRINCIPAL, DaxCluster, cluster_arn
+from catalog.identities.permissions import trusts_service
+from catalog.identities.rows import Role
+from catalog.identities.sessions import Session, session_principal
 from datamodel.errors import AccessDeniedError
 from datamodel.policies.principals import Principal
 from router.context import Services

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from datamodel.dax.cbor import Malformed
 from proto.wire.link import Wrap
 from router.context import Dispatch, Services
 from router.transports.dax.connection import SMALL_BYTES, Connection, Shared
@@ -15,6 +14,7 @@ from router.transports.http_server import IDLE_GRACE_S, SWEEP_INTERVAL_S
 from router.transports.listeners import Listener, listen, new_accept_queue
 from router.transports.proxies import Proxies
 from router.transports.shedding import SURPLUS_CONNECTIONS_MAX
+from services.dax.wire.cbor import Malformed
 
 log = logging.getLogger(__name__)
 

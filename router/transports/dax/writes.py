@@ -8,18 +8,6 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final
 
-from datamodel.dax import answers
-from datamodel.dax.cbor import Malformed, encode
-from datamodel.dax.expressions import ExpressionWriter
-from datamodel.dax.items import Item, decode_key, to_cbor
-from datamodel.dax.methods import (
-    RETURNS_OLD_ITEM,
-    TRANSACTION_ACTIONS,
-    Column,
-    Options,
-    read_options,
-    rows_of,
-)
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,
@@ -32,6 +20,18 @@ from router.transports.dax.cache import Entry, Flight
 from router.transports.dax.call import DaxCall, Members, Refused, Table
 from router.transports.dax.key_schemas import stale_schema
 from runtime.cluster.catalog import CatalogUnavailable
+from services.dax.wire import answers
+from services.dax.wire.cbor import Malformed, encode
+from services.dax.wire.expressions import ExpressionWriter
+from services.dax.wire.items import Item, decode_key, to_cbor
+from services.dax.wire.methods import (
+    RETURNS_OLD_ITEM,
+    TRANSACTION_ACTIONS,
+    Column,
+    Options,
+    read_options,
+    rows_of,
+)
 
 _CUT_OFF: Final = "This DAX node cannot reach the catalog, so it takes no writes"
 

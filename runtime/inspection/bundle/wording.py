@@ -21,7 +21,18 @@ from typing import Final
 
 GAP: Final = "…"
 """Stands for text that was left out."""
-PACKAGES: Final = ("admin", "cli", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
+PACKAGES: Final = (
+    "admin",
+    "catalog",
+    "cli",
+    "datamodel",
+    "proto",
+    "raft",
+    "router",
+    "runtime",
+    "services",
+    "storagenode",
+)
 PHRASE_LENGTH_MIN: Final = 6
 """Shorter literals, such as `: ` or ` to `, would be found inside users' texts by chance."""
 TEXT_LENGTH_MAX: Final = 1000

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.errors import InternalServerError
 from proto.wire.link import Link
 from proto.wire.messages import (

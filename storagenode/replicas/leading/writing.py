@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED as INDEX_BEHIND
+from catalog.throughput.refusals import INDEX_WRITES_EXCEEDED as INDEX_BEHIND
 from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,

@@ -24,7 +24,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol, TypeAlias
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.errors import DynamoDBError
 from datamodel.items.stored_items import record_size, record_to_wire
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES, TooLarge

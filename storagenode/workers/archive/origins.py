@@ -1,6 +1,6 @@
 """What a segment says of other regions: who wrote a change and when, and how complete the partition was by then."""
 
-from datamodel.catalog.regions import region_number
+from catalog.regions import region_number
 from proto.wire.archive_messages import Watermark
 from proto.wire.feed_messages import CAUSE_REGION, FeedRecord
 from proto.wire.region_messages import RegionRule

@@ -16,11 +16,11 @@ from typing import Any, Final
 import grpc
 import msgspec
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import horizon_us
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import horizon_us
+from catalog.regions import Replication
+from catalog.stored_rows import parse_row
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto import replication_pb2
 from proto.wire.region_messages import Version

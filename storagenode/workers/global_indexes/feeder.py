@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Protocol, TypeAlias
 
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.errors import MalformedItem
 from datamodel.items.stored_items import LockedRecord, open_record
 from proto.wire.feed_messages import (

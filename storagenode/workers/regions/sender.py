@@ -19,11 +19,11 @@ import grpc
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
-from datamodel.catalog.migrations.departures import departure_ms
-from datamodel.catalog.rows import REGIONS
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
+from catalog.migrations.departures import departure_ms
+from catalog.rows import REGIONS
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.stored_items import LockedRecord
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import TableRules

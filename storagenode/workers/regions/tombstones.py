@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from typing import Final
 
-from datamodel.catalog.global_tables.repairs import WAIVED_FROM
+from catalog.global_tables.repairs import WAIVED_FROM
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId

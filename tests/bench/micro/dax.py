@@ -9,8 +9,8 @@ from pathlib import Path
 
 import boto3
 
-from datamodel.dax.cbor import encode
-from datamodel.dax.methods import MAGIC
+from services.dax.wire.cbor import encode
+from services.dax.wire.methods import MAGIC
 from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.conformance.tables import create_request
 from tests.support.dax import create_cluster

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
+from catalog.tables.table_descriptions import PARTITIONS_TAG
 from tests.bench.overload.bystander import samples
 from tests.bench.overload.clients import CLIENTS, Clients, Endpoint
 from tests.bench.overload.cpu_limits import CpuLimit

@@ -11,10 +11,10 @@ import json
 import time
 from urllib.parse import urlencode
 
-from datamodel.cloudwatch.api.shapes import SHAPES
-from datamodel.cloudwatch.names import CBOR, JSON, PROTOCOLS
 from datamodel.protocols.steps import StepCounter, at_once
 from datamodel.protocols.writing import Cbor, write
+from services.cloudwatch.api.shapes import SHAPES
+from services.cloudwatch.names import CBOR, JSON, PROTOCOLS
 from tests.local.cloudwatch.calls import Context, ok, query
 from tests.local.database import HERE, on_loop, started
 

@@ -24,10 +24,10 @@ from admin import main as admin_main
 from admin.composition import Admin
 from admin.control.reconcilers import pause_after_all_partitions
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.rows import JobRow, SettingRow
-from datamodel.catalog.throughput.ledger import Ledger
-from datamodel.catalog.throughput.meters import Use
+from catalog.job_kinds import Step
+from catalog.rows import JobRow, SettingRow
+from catalog.throughput.ledger import Ledger
+from catalog.throughput.meters import Use
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto import admin_pb2
 from proto.wire.messages import Discover

@@ -11,7 +11,7 @@ from unittest import mock
 
 import boto3
 
-from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY
+from catalog.cluster_backups.omissions import DELETED, NOT_READY
 from runtime.process.key_files import KeyPair, read_access_key
 from tests.chaos.feeds import scan
 from tests.chaos.item_checks import changed_values

@@ -4,7 +4,7 @@ import asyncio
 import secrets
 import time
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.items.key_encoding import table_range
 from proto.wire.messages import PROTOCOL_VERSION, Hello, Query
 from runtime.cluster.catalog import SYSTEM_TABLE_ID

@@ -10,7 +10,7 @@ from hashlib import md5
 
 import pytest
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from tests.cluster.harness import running_cluster, wait_until
 from tests.conformance.tables import create_request
 from tests.support.servers.s3_servers import SeaweedFS, running

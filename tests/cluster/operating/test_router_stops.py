@@ -18,12 +18,12 @@ import boto3
 import grpc
 import pytest
 
-from datamodel.dax.cbor import decode_all, encode
 from datamodel.protocols.aws_json import JSON_1_0
 from proto import dynamodb_pb2 as pb
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import error_detail
 from runtime.time_bounds import STOP_S
+from services.dax.wire.cbor import decode_all, encode
 from tests.cluster.harness import CREDENTIALS, http_get, is_alive, running_cluster, wait_until
 from tests.cluster.operating.test_tls import certs  # noqa: F401
 from tests.conformance.tables import create_request

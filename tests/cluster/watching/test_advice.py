@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from admin.control.watching.advice.service import PAGE_SUBJECTS_MAX
-from datamodel.metrics.series import CONSUMED_READS, CONSUMED_WRITES, DAY_S, of_table
+from services.metrics.series import CONSUMED_READS, CONSUMED_WRITES, DAY_S, of_table
 from tests.cluster.harness import ROOT
 from tests.local.advice.past import running_past
 from tests.local.advice.scene import CYCLIC, EXPECTED, create, running_scene, settle, witness

@@ -61,8 +61,8 @@ async def test_the_heat_map_and_advice_name_it_now_and_hours_later(monkeypatch):
         check_advice(await relay(database, "Advise", {"table_name": "items", "days": 1}))
 
         # Only one stored minute, a sixth of which had load, may name the key from here on.
-        monkeypatch.setattr("datamodel.advice.hot_keys.LOAD_MIN", 0.1)
-        monkeypatch.setattr("datamodel.advice.hot_keys.LASTING_S", 60)
+        monkeypatch.setattr("services.advice.hot_keys.LOAD_MIN", 0.1)
+        monkeypatch.setattr("services.advice.hot_keys.LASTING_S", 60)
         monkeypatch.setattr("admin.control.watching.advice.key_loads.LOAD_MIN", float("inf"))
         monkeypatch.setattr("admin.control.console.heat.RATE_MIN", float("inf"))
         await database.advance(7_200)

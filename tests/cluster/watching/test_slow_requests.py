@@ -13,7 +13,7 @@ import grpc
 import pytest
 from botocore.exceptions import ClientError
 
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.tables.system_tables import TOKENS_TABLE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from router.slow_requests.log import BURST, ENTRIES_PER_S
 from router.transports.grpc_calls.failures import REQUEST_ID_KEY

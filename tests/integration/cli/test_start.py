@@ -8,7 +8,7 @@ import pytest
 from cli import main as cli
 from tests.cluster.harness import ROOT
 
-CATALOG = "datamodel.catalog.stored_rows"
+CATALOG = "catalog.stored_rows"
 SETTINGS = "runtime.process.all_settings"
 SERVING = {CATALOG, "prometheus_client", "router", "storagenode", "admin.composition"}
 OTHER_PARSER = "cli.benchmarking.parser"

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from datamodel.catalog.identities.directory import Directory
+from catalog.identities.directory import Directory
 from datamodel.errors import DynamoDBError, InvalidSignatureError, ServiceUnavailableError
 from datamodel.policies.principals import root_principal
 from datamodel.signatures.claims import grpc_request, read_claim

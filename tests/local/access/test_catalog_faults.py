@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from admin.control.tables.policy_reconciler import PolicyReconciler
-from datamodel.catalog.access_rows import AuthMode, AuthModeRow
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.permissions import user_principal
-from datamodel.catalog.identities.rows import ManagedPolicy, PolicyVersion, User
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.access_rows import AuthMode, AuthModeRow
+from catalog.identities.directory import Directory
+from catalog.identities.permissions import user_principal
+from catalog.identities.rows import ManagedPolicy, PolicyVersion, User
+from catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.errors import ServiceUnavailableError
 from datamodel.policies.evaluation import Decision, evaluate
 from datamodel.policies.principals import root_principal

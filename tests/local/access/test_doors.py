@@ -9,7 +9,7 @@ from functools import partial
 import grpc
 import pytest
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from proto import replication_pb2
 from quorate import dynamodb_pb2
 from quorate._local.flags import flags_of, parse_flags

@@ -18,8 +18,6 @@ import uvloop
 from admin.admin_api import AdminServer
 from admin.composition import Admin
 from cli.main import main
-from datamodel.metrics.series import COUNT, DAY_S, Series, minute_of
-from datamodel.metrics.summaries import single
 from quorate._local.control.routes import Control
 from quorate._local.database import LocalDatabase
 from quorate._local.flags import flags_of, parse_flags
@@ -29,6 +27,8 @@ from router.main import endpoints_of
 from runtime.history.metrics import Point
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
+from services.metrics.series import COUNT, DAY_S, Series, minute_of
+from services.metrics.summaries import single
 from tests.support.enforcing import KEY_FLAGS, REGION, ROOT_KEY, Server
 
 AHEAD_S = 1800

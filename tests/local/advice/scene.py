@@ -7,7 +7,7 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
-from datamodel.metrics.series import (
+from services.metrics.series import (
     BYTES,
     CLUSTER,
     CONSUMED_READS,

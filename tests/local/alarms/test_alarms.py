@@ -5,10 +5,10 @@ import json
 
 import pytest
 
+from catalog.alarms.rows import ActionRow, AlarmRow, HistoryRow
 from datamodel.api.operations import SCALING_PREFIX
-from datamodel.catalog.alarms.rows import ActionRow, AlarmRow, HistoryRow
-from datamodel.services.alarms.attempts import PAUSES_S
 from runtime.process.http_client import HttpResponse
+from services.alarms.attempts import PAUSES_S
 from tests.local.alarms.receivers import receiving
 from tests.local.cloudwatch.test_permissions import checking
 from tests.local.database import HERE, Refused, on_loop, started
@@ -245,7 +245,7 @@ async def test_alarms_are_listed_replaced_and_tagged(monkeypatch):
         assert sum(isinstance(each, Refused) for each in ends) == 1
         await watch.settled(HistoryRow)
 
-        monkeypatch.setattr("datamodel.services.alarms.requests.ALARMS_MAX", 2)
+        monkeypatch.setattr("services.alarms.requests.ALARMS_MAX", 2)
         await watch.refuses("PutMetricAlarm", "a limit of 2 alarms", AlarmName="new", **PLAIN)
         await watch.PutMetricAlarm(AlarmName="日本: a", **PLAIN)
         monkeypatch.setattr("router.services.cloudwatch.alarms.stored.WAITING_MAX", 0)

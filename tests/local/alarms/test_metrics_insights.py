@@ -2,9 +2,9 @@
 
 import pytest
 
-from datamodel.cloudwatch.queries import evaluation
-from datamodel.services.alarms import requests
 from runtime.history import queries
+from services.alarms import requests
+from services.cloudwatch.queries import evaluation
 from tests.local.alarms.receivers import receiving
 from tests.local.alarms.test_alarms import ARN, JUDGED, TOPIC, Watch
 from tests.local.cloudwatch.test_permissions import checking

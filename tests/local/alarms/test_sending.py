@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from admin.control.alarms.context import ActionFailed
 from admin.control.alarms.sending import notify
-from datamodel.catalog.alarms.rows import ActionRow, State
+from catalog.alarms.rows import ActionRow, State
 from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.process.http_pool import PooledHttpClient
 from runtime.settings.alarm_topics import Receiver, parse_topics, topics_flag

@@ -12,10 +12,10 @@ from typing import NamedTuple
 import grpc
 
 from admin.admin_api import AdminServer
+from catalog.tables.system_tables import users_tables
 from cli.backups.running import run
 from cli.connecting.connection import AdminTarget
 from cli.main import build_parser
-from datamodel.catalog.tables.system_tables import users_tables
 from runtime.access.identities import Identities
 from tests.local.database import HERE, started
 

@@ -10,8 +10,8 @@ from admin.control.backups import cuts
 from admin.control.backups.sweeper import Sweeper
 from admin.control.cluster_backups import context
 from admin.control.jobs import Waits
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
-from datamodel.catalog.tables.system_tables import users_tables
+from catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
+from catalog.tables.system_tables import users_tables
 from router.tables import management
 from runtime.cluster.catalog import insert, update
 from runtime.objects.store import StoreUnavailable

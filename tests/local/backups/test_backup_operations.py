@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from datamodel.catalog.backups.recovery import has_begun
-from datamodel.catalog.backups.rows import ArchiveRow
+from catalog.backups.recovery import has_begun
+from catalog.backups.rows import ArchiveRow
 from router.operations.backups import foreign_sources
 from router.tables import management
 from router.tables.other_regions import RegionUnavailable

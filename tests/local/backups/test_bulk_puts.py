@@ -10,7 +10,7 @@ import pytest
 from admin.control.backups import loads
 from admin.control.backups.bulk_puts import filling, jobs, output, puts
 from admin.control.backups.loads import Loads
-from datamodel.catalog.rows import JobRow
+from catalog.rows import JobRow
 from proto.wire.messages import Write
 from runtime.cluster.catalog import WriteConflict
 from runtime.cluster.client import ClusterClient

@@ -12,22 +12,19 @@ import pytest
 
 from admin.control.cluster_backups import listings
 from admin.control.cluster_backups.listings import troubled_archives
+from catalog.alarms.rows import AlarmRow
+from catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from catalog.backups.times import restorable
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.identities.rows import ROOT_ID, AccessKey, User
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import CATALOG_GROUP
+from catalog.scaling.rows import read_target, target_row
+from catalog.scaling.targets import ScalableTarget
+from catalog.stored_rows import parse_row, row_item, row_key
+from catalog.tables.system_tables import HISTORY_TABLE
 from cli.backups.exit_codes import restore_exit_code
 from cli.operating.status import render_status
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
-from datamodel.catalog.backups.times import restorable
-from datamodel.catalog.cluster_backups.rows import (
-    ClusterBackupRow,
-    RestoreOrderRow,
-)
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, User
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.scaling.rows import read_target, target_row
-from datamodel.catalog.scaling.targets import ScalableTarget
-from datamodel.catalog.stored_rows import parse_row, row_item, row_key
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE
 from datamodel.items.items import encode_item
 from proto import admin_pb2
 from proto.wire.messages import Write

@@ -8,7 +8,7 @@ import pytest
 
 from admin.control.backups.read_back import read_back
 from admin.control.backups.sweeper import Sweeper
-from datamodel.catalog.backups.rows import Window
+from catalog.backups.rows import Window
 from runtime.archive.formats import Damaged
 from runtime.archive.listing import read_base, read_progress
 from runtime.archive.plans import WindowReader

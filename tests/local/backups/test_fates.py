@@ -1,4 +1,4 @@
-"""The declarations in `datamodel.catalog.fates`, against what happens to a cluster that uses every feature."""
+"""The declarations in `catalog.fates`, against what happens to a cluster that uses every feature."""
 
 import asyncio
 import os
@@ -10,21 +10,21 @@ import pytest
 
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.saved_rows import parsed_rows
+from catalog.access_rows import KeyringRow
+from catalog.backups.rows import ArchiveRow
+from catalog.fates import FATES, HIDDEN_FATES, InBackup, InRecovery, InRestore, InRotation
+from catalog.identities.rows import ROOT_ID, AccessKey, Revision, secret_context
+from catalog.json_rows import table_of_text
+from catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import ROWS_RANGE, NodeRow, PartitionRow, SettingRow, TableRow
+from catalog.scaling.rows import ACTIVITIES, ScalingRow, read_target
+from catalog.stored_rows import row_item
+from catalog.tables.system_tables import TRIGGERS_TABLE, is_system
+from catalog.triggers.rows import FunctionRow
 from cli.recovery.catalog_repair import catalog_writes
 from cli.recovery.plan import plan_recovery
-from datamodel.catalog.access_rows import KeyringRow
-from datamodel.catalog.backups.rows import ArchiveRow
-from datamodel.catalog.fates import FATES, HIDDEN_FATES, InBackup, InRecovery, InRestore, InRotation
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, Revision, secret_context
-from datamodel.catalog.json_rows import table_of_text
-from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import ROWS_RANGE, NodeRow, PartitionRow, SettingRow, TableRow
-from datamodel.catalog.scaling.rows import ACTIVITIES, ScalingRow, read_target
-from datamodel.catalog.stored_rows import row_item
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE, is_system
-from datamodel.catalog.triggers.rows import FunctionRow
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.access import secret_cipher
 from runtime.access.kms_cipher import KmsCipher

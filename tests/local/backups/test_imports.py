@@ -8,7 +8,7 @@ import uuid
 
 import pytest
 
-from datamodel.catalog.backups.bucket_jobs import RECORD_LIFE_MS
+from catalog.backups.bucket_jobs import RECORD_LIFE_MS
 from datamodel.compression import zstd
 from datamodel.items.items import item_size
 from runtime.objects.store import StoreRefused, StoreUnavailable
@@ -407,7 +407,7 @@ async def test_a_bucket_that_fails_leaves_no_table(monkeypatch):
 @on_loop
 async def test_tokens_and_the_limit_of_imports(monkeypatch):
     monkeypatch.setattr("router.tables.management.HOLD_S", 0)
-    monkeypatch.setattr("datamodel.catalog.backups.import_requests.RUNNING_MAX", 1)
+    monkeypatch.setattr("catalog.backups.import_requests.RUNNING_MAX", 1)
     async with started() as database:
         database.buckets.make("files").content["data/1"] = lines(keyed("a"))
         reached = pause_at(admin_of(database).backups.loads, "put", 1)
@@ -423,7 +423,7 @@ async def test_tokens_and_the_limit_of_imports(monkeypatch):
         await kill_jobs(database)
         done = await ended(database, begun)
         assert await start(database, ClientToken="once") == done
-        monkeypatch.setattr("datamodel.catalog.backups.import_requests.REPEAT_MS", 0)
+        monkeypatch.setattr("catalog.backups.import_requests.REPEAT_MS", 0)
         with pytest.raises(Refused, match="Table already exists: items"):
             await start(database, ClientToken="once")
 

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.identities.rows import AccessKey, User
-from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
+from catalog.backups.rows import BackupRow
+from catalog.identities.rows import AccessKey, User
+from catalog.kms.encryption_rows import KeyPermissionsRow
 from quorate.testing import local
 from runtime.access.secret_cipher import MasterKey
 from runtime.archive.formats import kms_copy_key

@@ -9,7 +9,7 @@ import pytest
 from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.cluster_backups.listings import own_listing
 from admin.control.jobs import Waits
-from datamodel.catalog.backups.rows import BackupRow, RestoreRow
+from catalog.backups.rows import BackupRow, RestoreRow
 from proto import admin_pb2
 from router.tables import management
 from runtime.archive.rounds import Rounds

@@ -8,12 +8,12 @@ import pytest
 from admin.control.cluster_backups.access_copy import read_access_copy
 from admin.control.cluster_backups.newest_access import NOT_IN_BACKUP, NOT_IN_STORE
 from admin.control.cluster_backups.targets import MAY_BE_DELETED
-from datamodel.catalog.alarms.rows import AlarmRow
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.identities.rows import AccessKey, User
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.tables.encryption import MANAGED_ALIAS
+from catalog.alarms.rows import AlarmRow
+from catalog.backups.rows import BackupRow
+from catalog.identities.rows import AccessKey, User
+from catalog.kms.rows import KmsKey
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.tables.encryption import MANAGED_ALIAS
 from runtime.archive.formats import access_key, kms_copy_key
 from runtime.cluster.catalog import remove
 from tests.conformance.tables import create_request

@@ -3,8 +3,8 @@
 import pytest
 
 from admin.control.backups import cuts
-from datamodel.catalog.backups.rows import Moment, RestoreRow
-from datamodel.catalog.backups.times import restorable
+from catalog.backups.rows import Moment, RestoreRow
+from catalog.backups.times import restorable
 from router.tables import management
 from runtime.archive import listing
 from runtime.objects.memory import MemoryStore

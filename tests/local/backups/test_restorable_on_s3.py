@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from datamodel.catalog.backups.rows import ArchiveRow
+from catalog.backups.rows import ArchiveRow
 from runtime.process import stores
 from runtime.process.stores import open_store
 from tests.local.backups.operators import operated

@@ -9,9 +9,9 @@ from admin.control.cluster_backups import services
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.delivery import Delivery
 from admin.triggers.targets.destinations import ENABLE_PATIENCE_S, Destination
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
+from catalog.backups.rows import BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.triggers.rows import FunctionRow, MappingRow
 from runtime.cluster.catalog import CatalogClient, WriteOutcomeUnknown
 from tests.cluster.harness import wait_until
 from tests.local.backups.everything import (

@@ -4,9 +4,9 @@ import asyncio
 import json
 
 from admin.triggers import reconciler
-from datamodel.catalog.migrations.m6_zips import OLD_ZIPS
-from datamodel.catalog.triggers.rows import FunctionRow
-from datamodel.catalog.triggers.version_rows import AliasRow, VersionRow
+from catalog.migrations.m6_zips import OLD_ZIPS
+from catalog.triggers.rows import FunctionRow
+from catalog.triggers.version_rows import AliasRow, VersionRow
 from runtime.triggers.store import ZIPS
 from tests.local.backups.everything import OLD_KEY, outside, served
 from tests.local.backups.operators import missing

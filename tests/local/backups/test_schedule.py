@@ -14,10 +14,10 @@ from admin.control.cluster_backups.planning import Planner
 from admin.control.cluster_backups.restore_jobs import RestoreJobs
 from admin.control.diagnosis.catalog_facts import catalog_facts
 from admin.control.watching import limits
-from datamodel.catalog.backups import descriptions
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.schedule import Expiry
+from catalog.backups import descriptions
+from catalog.backups.rows import BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.schedule import Expiry
 from proto import admin_pb2
 from runtime.cluster.catalog import WriteConflict, update
 from tests.docs.examples import ROOT

@@ -7,13 +7,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.backups.verifications import VerificationRow
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.rows import BACKUP_STORE
 from cli.base.failures import CommandFailed
 from cli.main import build_parser
 from cli.operating.replace_store import replace_store
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.rows import BACKUP_STORE
 from proto.admin_pb2 import ClusterStatusRequest
 from runtime.archive.identity import noted_store
 from runtime.cluster.catalog import remove

@@ -6,8 +6,8 @@ import pytest
 
 from admin.control.cluster_backups import holdings, verification_schedule
 from admin.control.cluster_backups.verifying import Verifier
+from catalog.backups.verifications import VerificationRow
 from cli.operating.status import render_status
-from datamodel.catalog.backups.verifications import VerificationRow
 from proto import admin_pb2
 from runtime.archive.formats import Part, decode_document, encode_document
 from runtime.objects.memory import MemoryStore

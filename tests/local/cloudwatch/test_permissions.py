@@ -4,8 +4,8 @@ import json
 import time
 from contextlib import asynccontextmanager
 
-from datamodel.cloudwatch.api.shapes import SHAPES, SIDES
 from router.services.cloudwatch.service import HANDLERS
+from services.cloudwatch.api.shapes import SHAPES, SIDES
 from tests.local.cloudwatch.calls import Context, ask, query
 from tests.local.database import HERE, on_loop, started
 from tests.local.permissions.harness import ACCOUNT, DENIED, ROOT, allow, deny, user

@@ -4,7 +4,7 @@ import json
 
 from admin.control.console import survey, trail
 from admin.control.console.trail import TrailReader, TrailRequest
-from datamodel.catalog.rows import ADMIN_LEASE
+from catalog.rows import ADMIN_LEASE
 from runtime.audit.table import TrailTable
 from runtime.audit.trail import Entry
 from runtime.process.relay import ADDRESS, API_PATH, PATH, Relayed

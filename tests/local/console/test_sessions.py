@@ -6,7 +6,7 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 
-from datamodel.catalog.identities.console_sessions import SESSION_S_MAX, console_session
+from catalog.identities.console_sessions import SESSION_S_MAX, console_session
 from quorate.client import Credentials
 from tests.local.console.calls import call
 from tests.support.enforcing import ROOT_KEY, running_with_root_key

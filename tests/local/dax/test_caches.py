@@ -9,10 +9,10 @@ import pytest
 from botocore.credentials import Credentials
 
 from cli.main import main
-from datamodel.dax.cbor import encode
-from datamodel.dax.methods import MAGIC
-from datamodel.services.dax.control import OPERATIONS
 from quorate.testing import local
+from services.dax.control import OPERATIONS
+from services.dax.wire.cbor import encode
+from services.dax.wire.methods import MAGIC
 from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.permissions.harness import allow, only

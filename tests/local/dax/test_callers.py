@@ -8,9 +8,9 @@ from contextlib import closing
 
 import pytest
 
-from datamodel.dax import answers
-from datamodel.dax.cbor import decode_all, encode
 from quorate.client import Credentials
+from services.dax.wire import answers
+from services.dax.wire.cbor import decode_all, encode
 from tests.local.permissions.harness import allow, document
 from tests.support.dax import CLUSTER, BareClient, DaxRefusal, create_cluster
 from tests.support.enforcing import ROOT_KEY, running_with_root_key

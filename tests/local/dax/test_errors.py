@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from datamodel.dax.answers import _OF_DYNAMODB
+from services.dax.wire.answers import _OF_DYNAMODB
 from tests.local.database import on_loop
 from tests.local.dax.test_overload import staged
 from tests.support.dax import JavaScriptClient, PythonClient

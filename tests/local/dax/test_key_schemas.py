@@ -5,8 +5,8 @@ from contextlib import ExitStack, closing
 import boto3
 import pytest
 
-from datamodel.dax.cbor import encode
 from quorate.testing import local
+from services.dax.wire.cbor import encode
 from tests.support.dax import BareClient, DaxRefusal, create_cluster, dax_client
 from tests.support.keyed_tables import definition
 from tests.support.ports import free_ports

@@ -6,15 +6,15 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from datamodel.dax.answers import SUCCESS
-from datamodel.dax.cbor import decode_all, encode
-from datamodel.dax.methods import MAGIC, METHODS
 from proto.wire.link import unwrapped
 from router.transports import shedding
 from router.transports.dax import call, connection, server
 from router.transports.proxies import NO_PROXIES
 from runtime.process.waiting import until
 from runtime.time_bounds import DEADLINE_S
+from services.dax.wire.answers import SUCCESS
+from services.dax.wire.cbor import decode_all, encode
+from services.dax.wire.methods import MAGIC, METHODS
 from tests.local.database import HERE, on_loop, started
 from tests.support.dax import CLUSTER, first_of_free_ports
 

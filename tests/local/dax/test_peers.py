@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from datamodel.catalog.dax.rows import DaxNodeRow
+from catalog.dax.rows import DaxNodeRow
 from datamodel.errors import ValidationError
 from router.transports.dax import attribute_lists, peers
 from router.transports.dax.attribute_lists import AttributeLists

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from datamodel.dax.cbor import decode_all, encode
 from datamodel.errors import InternalServerError, ServiceUnavailableError, error_body
 from router.transports.dax import doubts, reads, writes
 from router.transports.dax.call import DaxCall, Refused
@@ -17,6 +16,7 @@ from router.transports.dax.node import Node
 from router.transports.dax.peers import RENEW_S, UNHEARD_WRITES_S
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.membership import LEASE_S
+from services.dax.wire.cbor import decode_all, encode
 from tests.local.database import HERE, on_loop, started
 from tests.support.dax import CLUSTER
 

@@ -3,9 +3,9 @@
 import json
 import shutil
 
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from datamodel.catalog.kms.encryption_rows import TableKeysRow
+from catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from catalog.kms.encryption_rows import TableKeysRow
 from router.regions import service as region_service
 from runtime.cluster.catalog import insert, remove
 from runtime.encryption.objects import EncryptedStore

@@ -8,7 +8,7 @@ import pytest
 
 from admin.control.encryption.states import encryption_row
 from admin.control.encryption.store_conversion import StoreConversion, Sweep
-from datamodel.catalog.kms.encryption_rows import TableKeysRow
+from catalog.kms.encryption_rows import TableKeysRow
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.access.secret_cipher import MasterKey
 from runtime.archive.formats import ENCRYPTED_HEAD, Damaged, Part, Segment, encode_document

@@ -7,7 +7,7 @@ import pytest
 from admin.control.backups.home import NO_STORE, Home
 from admin.control.encryption.states import encryption_row
 from admin.control.encryption.store_conversion import StoreConversion
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
+from catalog.backups.rows import ArchiveRow, BackupRow
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.archive.formats import ENCRYPTED_HEAD
 from runtime.cluster.catalog import update

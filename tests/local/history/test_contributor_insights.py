@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from datamodel.catalog.insight_rows import InsightRow
+from catalog.insight_rows import InsightRow
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, Refused, on_loop, started
 from tests.local.history.test_known_traffic import contributors

@@ -4,12 +4,12 @@ import time
 
 import pytest
 
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE
-from datamodel.metrics.series import COUNT, Series, minute_of
-from datamodel.metrics.summaries import Summary
+from catalog.tables.system_tables import HISTORY_TABLE
 from runtime.history import metrics, table
 from runtime.history.metrics import Point, TooManySeries
 from runtime.history.table import HistoryUnavailable, Record
+from services.metrics.series import COUNT, Series, minute_of
+from services.metrics.summaries import Summary
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, Refused, on_loop, started
 

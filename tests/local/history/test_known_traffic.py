@@ -6,12 +6,12 @@ from contextlib import suppress
 
 import pytest
 
-from datamodel.catalog.insight_rows import InsightRow
-from datamodel.metrics.series import CLUSTER, DYNAMODB, Series, of_table, series_of
-from datamodel.metrics.summaries import merged
+from catalog.insight_rows import InsightRow
 from proto.wire import messages
 from router.admission import flows
 from runtime.history.table import Record
+from services.metrics.series import CLUSTER, DYNAMODB, Series, of_table, series_of
+from services.metrics.summaries import merged
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, STREAM, THERE, Refused, on_loop, started
 from tests.support.overloaded import refuse_for_overload

@@ -2,9 +2,9 @@
 
 import pytest
 
+from catalog.cluster_backups.kms_keys import SavedKms, to_restore
+from catalog.kms.rows import KeyMaterial, KmsKey
 from cli.access import auth
-from datamodel.catalog.cluster_backups.kms_keys import SavedKms, to_restore
-from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
 from router.services.kms import service
 from runtime.access.secret_cipher import MasterKey
 from runtime.archive.formats import kms_copy_key

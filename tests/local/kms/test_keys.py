@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from datamodel.catalog.kms.rows import DAY_MS, KmsKey
+from catalog.kms.rows import DAY_MS, KmsKey
 from tests.local.kms.refusals import refused
 
 CONTEXT = {"tenant": "ünï", "table": "orders"}

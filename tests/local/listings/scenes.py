@@ -7,14 +7,14 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from datamodel.catalog.backups.bulk_puts import BulkRow
-from datamodel.catalog.backups.exports import ExportRow
-from datamodel.catalog.backups.imports import ImportRow
-from datamodel.catalog.dax.rows import CONFIGURATION, DaxConfiguration
-from datamodel.catalog.scaling import activities
-from datamodel.catalog.scaling.rows import activities_of, activities_row
-from datamodel.catalog.scaling.targets import Place
-from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
+from catalog.backups.bulk_puts import BulkRow
+from catalog.backups.exports import ExportRow
+from catalog.backups.imports import ImportRow
+from catalog.dax.rows import CONFIGURATION, DaxConfiguration
+from catalog.scaling import activities
+from catalog.scaling.rows import activities_of, activities_row
+from catalog.scaling.targets import Place
+from catalog.tables.table_descriptions import PARTITIONS_TAG
 from runtime.cluster import catalog
 from runtime.triggers.store import LogLine, TriggerStore
 from tests.local.backups.bucket_jobs import settle

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from datamodel.catalog.tables.system_tables import SUBJECTS
+from catalog.tables.system_tables import SUBJECTS
 from tests.local.backups.everything import DASHBOARD, GREETS, outside, served
 from tests.local.database import on_loop
 from tests.support import keyed_tables, triggers

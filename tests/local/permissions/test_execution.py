@@ -6,7 +6,7 @@ from contextlib import ExitStack, aclosing, suppress
 from dataclasses import replace
 from uuid import uuid4
 
-from datamodel.catalog.access_rows import AuthMode
+from catalog.access_rows import AuthMode
 from datamodel.errors import AccessDeniedError, ValidationError
 from router.access.permissions import item_keys
 from router.dispatch import VALUES_AT_ONCE

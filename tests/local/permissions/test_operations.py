@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from catalog.tables.system_tables import users_tables
 from datamodel.api.operations import BY_NAME
-from datamodel.catalog.tables.system_tables import users_tables
 from router.access.permissions.rules import RULES
 from tests.conformance.tables import PROVISIONED, create_request
 from tests.local.database import HERE, INDEX, STREAM, THERE

@@ -2,9 +2,9 @@
 
 import pytest
 
+from catalog.access_rows import CLUSTER
+from catalog.kms.encryption_rows import KeyPermissionsRow
 from datamodel.api.operations import BY_NAME, Access, Service
-from datamodel.catalog.access_rows import CLUSTER
-from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
 from datamodel.errors import AccessDeniedError
 from runtime.cluster.catalog import remove
 from runtime.encryption.key_permissions import KeyPermissions

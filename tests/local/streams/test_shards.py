@@ -5,9 +5,9 @@ from unittest import mock
 
 import pytest
 
+from catalog.rows import setting_key
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.stream import listed
-from datamodel.catalog.rows import setting_key
 from router.streams.stream_access import shards_of
 from storagenode.replicas.replica import Replica
 from tests.local.database import HERE, STREAM, THERE, Refused, on_loop

@@ -6,8 +6,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from admin.control.backups.sweeper import Sweeper
-from datamodel.catalog.backups.recovery import has_begun
-from datamodel.catalog.backups.rows import ArchiveRow
+from catalog.backups.recovery import has_begun
+from catalog.backups.rows import ArchiveRow
 from quorate.testing import local
 from router.operations.backups import backup_access
 from tests.cluster.harness import wait_until

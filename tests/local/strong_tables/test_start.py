@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from admin.control.regions.known import RegionReconciler
-from datamodel.catalog.rows import REGIONS_AT_START
-from datamodel.catalog.strong_tables.regions import is_one_process
+from catalog.rows import REGIONS_AT_START
+from catalog.strong_tables.regions import is_one_process
 from quorate._local.flags import parse_flags
 from tests.local.database import on_loop, started
 from tests.support.strong_tables import HERE, REGIONS, THERE

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from admin.control.strong_tables.members import MemberReconciler
-from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
+from catalog.job_kinds import BULK_PUT, MAKE_STRONG
 from runtime.cluster.catalog import CatalogUnavailable, insert, remove
 from tests.local.database import STREAM, Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions

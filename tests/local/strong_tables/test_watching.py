@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from datamodel.metrics.series import CLUSTER, of_table, series_of
+from services.metrics.series import CLUSTER, of_table, series_of
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, Refused, on_loop
 from tests.local.history.test_known_traffic import stored

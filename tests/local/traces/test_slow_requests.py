@@ -8,9 +8,9 @@ from contextlib import closing, suppress
 import msgspec
 import pytest
 
+from catalog.tables.system_tables import TOKENS_TABLE
 from cli.main import main
 from datamodel.api.operations import BY_NAME, Access
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from runtime.inspection.slow_requests import Question
 from tests.local.backups.operators import operated
 from tests.local.console.calls import allow, call, create_table, eventually

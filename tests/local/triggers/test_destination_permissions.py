@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from datamodel.catalog.triggers.rows import DestinationRow
+from catalog.triggers.rows import DestinationRow
 from quorate.testing import local
 from runtime.cluster.catalog import insert
 from tests.local.backups.bucket_jobs import admin_of

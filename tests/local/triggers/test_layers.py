@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.triggers.rows import Code, FunctionRow, Layer
-from datamodel.services.triggers.errors import InvalidValue
-from datamodel.services.triggers.layers import check_layers
+from catalog.triggers.rows import Code, FunctionRow, Layer
+from services.triggers.errors import InvalidValue
+from services.triggers.layers import check_layers
 from tests.support.triggers import (
     invoke,
     publish_layer,

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 from admin.triggers import owner
 from admin.triggers.waiting import LONG_WAIT_S
-from datamodel.catalog.triggers.rows import TriggerState
+from catalog.triggers.rows import TriggerState
 from runtime.cluster.catalog import CatalogUnavailable
 from tests.local.database import on_loop
 

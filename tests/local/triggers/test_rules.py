@@ -9,18 +9,13 @@ import pytest
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.feeds import next_shard
 from admin.triggers.functions.remote import allowed_url
-from datamodel.catalog.triggers.rows import (
-    DestinationRow,
-    MappingRow,
-    MappingSettings,
-    TriggerState,
-)
-from datamodel.services.triggers.destinations import describe_destination
-from datamodel.services.triggers.errors import InvalidValue
-from datamodel.services.triggers.filters import compile_filters
-from datamodel.services.triggers.functions import Account
-from datamodel.services.triggers.mappings import describe_mapping, mapping_settings
+from catalog.triggers.rows import DestinationRow, MappingRow, MappingSettings, TriggerState
 from proto.wire.feed_messages import StreamShard
+from services.triggers.destinations import describe_destination
+from services.triggers.errors import InvalidValue
+from services.triggers.filters import compile_filters
+from services.triggers.functions import Account
+from services.triggers.mappings import describe_mapping, mapping_settings
 
 RECORD = {
     "name": "INSERT",

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from datamodel.catalog.triggers.rows import Code, FunctionRow
-from datamodel.services.triggers.versions import Share, chosen
+from catalog.triggers.rows import Code, FunctionRow
 from quorate.testing import ServerError
+from services.triggers.versions import Share, chosen
 from tests.support.triggers import (
     ROLE,
     connect,

@@ -164,6 +164,6 @@ def test_an_older_numpy_is_used_on_such_a_processor(monkeypatch, tmp_path, unimp
 def test_no_process_starts_with_numpy_or_dax():
     code = (
         "import sys, admin.main, router.main, storagenode.main;"
-        "assert not {'numpy', 'datamodel.dax'} & {*sys.modules}"
+        "assert not {'numpy', 'services.dax.wire'} & {*sys.modules}"
     )
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -7,10 +7,10 @@ import socket
 from functools import cache, reduce
 from typing import Any
 
-from datamodel.dax import answers, items
-from datamodel.dax.cbor import Malformed, Tagged, decode, decode_all, encode
-from datamodel.dax.methods import MAGIC, METHODS, RETURNS_OLD_ITEM, SERVICE, TRANSACTION_ACTIONS
 from datamodel.items.key_encoding import KeySchema
+from services.dax.wire import answers, items
+from services.dax.wire.cbor import Malformed, Tagged, decode, decode_all, encode
+from services.dax.wire.methods import MAGIC, METHODS, RETURNS_OLD_ITEM, SERVICE, TRANSACTION_ACTIONS
 from tests.model.checking.session import Answer
 from tests.model.notations.requests import Members
 from tests.model.reference.expressions import Node

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-import datamodel.catalog.backups.times
+import catalog.backups.times
 from admin.control.backups import cuts
 from admin.control.backups.backup_jobs import BackupJobs
 from runtime.archive.overlay import Overlay
@@ -47,7 +47,7 @@ class MomentsRun(play.Run):
 
     bounds = (
         *play.Run.bounds,
-        (datamodel.catalog.backups.times, "AFTER_CALL_MS_MAX", int((MINUTE_S - CLOCKS_S) * 1000)),
+        (catalog.backups.times, "AFTER_CALL_MS_MAX", int((MINUTE_S - CLOCKS_S) * 1000)),
     )
     has_lossy_store = False
 

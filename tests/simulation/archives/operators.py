@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from datamodel.catalog.backups.rows import BackupRow, Moment, RestoreRow
+from catalog.backups.rows import BackupRow, Moment, RestoreRow
 from datamodel.items.items import decode_item, encode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, encode_key
 from proto.wire.feed_messages import CAUSE_LOAD

@@ -14,7 +14,7 @@ from typing import Any, NoReturn
 import grpc
 
 import admin.control.backups.past.service
-import datamodel.catalog.backups.times
+import catalog.backups.times
 import runtime.archive.overlay
 import runtime.archive.versions
 from admin.control.backups.past.moments import Moments
@@ -31,7 +31,7 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.parts import spawn
 
 SMALL = (
-    (datamodel.catalog.backups.times, "MS_PER_DAY", 10_000),  # most of a run stays in the period
+    (catalog.backups.times, "MS_PER_DAY", 10_000),  # most of a run stays in the period
     (admin.control.backups.past.service, "PAGE_BYTES", 200),
     (runtime.archive.overlay, "HASHES_MAX", 8),
     (runtime.archive.versions, "PAGE_VERSIONS", 2),

@@ -15,7 +15,7 @@ import admin.control.backups.loads
 import admin.control.backups.publisher
 import admin.control.backups.restore_jobs
 import admin.control.backups.sweeper
-import datamodel.catalog.backups.times
+import catalog.backups.times
 import runtime.archive.overlay
 import storagenode.workers.archive.archiver
 import storagenode.workers.archive.base_copies
@@ -63,7 +63,7 @@ SMALL = (
     (admin.control.backups.sweeper, "INTERVAL_S", 1.0),
     (admin.control.backups.sweeper, "SOON_S", 1.0),
     (admin.control.backups.sweeper, "DELETE_KEYS", 3),
-    (datamodel.catalog.backups.times, "MS_PER_DAY", DAY_S * 1000),
+    (catalog.backups.times, "MS_PER_DAY", DAY_S * 1000),
 )
 
 

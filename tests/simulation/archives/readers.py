@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from admin.control.backups.cuts import Cuts, Lost
-from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window, row_name
+from catalog.backups.rows import ArchiveRow, Moment, Window, row_name
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.objects.store import StoreError
 from tests.simulation.archives.store import SimStore

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from storagenode.replicas.log_entries import Entry

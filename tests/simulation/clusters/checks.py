@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.items.items import Item, decode_item, item_size
 from datamodel.items.key_encoding import (
     ITEMS_PART,

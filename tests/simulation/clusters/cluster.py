@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from storagenode.joining.bootstrap import InitialNode
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import (

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any
 
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import ITEMS_PART, index_of_key, part_of

@@ -9,7 +9,7 @@ from typing import Any
 
 import grpc
 
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.key_encoding import index_of_key
 from proto import control_pb2, control_pb2_grpc
 from tests.simulation.clusters.cluster import Cluster

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import storagenode.serving.splitting
 from admin.control.splits.split_jobs import leave_split
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from raft.group import GroupId
 from runtime.cluster.catalog import CatalogUnavailable
 from storagenode.replicas.replica import Replica

@@ -49,7 +49,7 @@ import storagenode.workers.global_indexes.entry_digests
 import storagenode.workers.global_indexes.feeder
 import storagenode.workers.streams.trimming
 from admin.control.moves.mover import Moves
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from runtime.time_bounds import REQUEST_TIMEOUT_S
 from tests.simulation.campaigns.limits import drawn_limits
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index

@@ -15,8 +15,8 @@ from uuid import UUID
 
 from admin.control.access import rotation
 from admin.control.encryption import key_checks, reconciler
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.tables import encryption
+from catalog.kms.rows import KmsKey
+from catalog.tables import encryption
 from datamodel.errors import ServiceUnavailableError
 from datamodel.items.key_encoding import table_id_of
 from proto.admin_pb2 import ChangeEncryptionRequest

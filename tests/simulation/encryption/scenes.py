@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from dataclasses import replace
 
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.kms.rows import KmsKey
 from runtime.access.secret_cipher import MasterKey
 from runtime.cluster.catalog import update
 from storagenode.encryption.inventory import KEY_KINDS

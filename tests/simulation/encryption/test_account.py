@@ -3,9 +3,9 @@
 from contextlib import contextmanager
 from dataclasses import replace
 
+from catalog.rows import CATALOG_GROUP
 from cli.access import auth
 from cli.access.key_account import describe_keys
-from datamodel.catalog.rows import CATALOG_GROUP
 from proto.admin_pb2 import DescribeEncryptionRequest
 from runtime.access.secret_cipher import MasterKey
 from tests.simulation.clusters.copies import contents, create, put

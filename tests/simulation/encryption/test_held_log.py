@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.kms.rows import KmsKey
+from catalog.kms.rows import KmsKey
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.cluster.catalog import update
 from tests.simulation.clusters.copies import call, create

@@ -3,7 +3,7 @@
 import pytest
 
 from admin.control.encryption import composition
-from datamodel.catalog.kms.encryption_rows import FIRST_GENERATION
+from catalog.kms.encryption_rows import FIRST_GENERATION
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.access.secret_cipher import MasterKey
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION

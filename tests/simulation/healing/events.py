@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from datamodel.items.stored_items import (
     open_record,
     pack_record,

@@ -4,7 +4,7 @@ import math
 from dataclasses import replace
 from functools import partial
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from runtime.access.secret_cipher import MasterKey
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import call

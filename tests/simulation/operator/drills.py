@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from admin.control.cluster_backups.newest_access import NOT_IN_BACKUP, NOT_IN_STORE
-from datamodel.catalog.tables.encryption import MANAGED_ALIAS
+from catalog.tables.encryption import MANAGED_ALIAS
 from tests.simulation.operator.application import SECRET
 
 MINUTE_S = 60.0

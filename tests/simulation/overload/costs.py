@@ -5,7 +5,7 @@ where the product meets the simulator, at the engine, the links and the clients,
 avoid it.
 """
 
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from catalog.rows import FIRST_USER_TABLE_ID
 from proto.wire.link import TcpLink
 from proto.wire.messages import Get, GetEach, Query, Write
 from tests.simulation.clusters import disk

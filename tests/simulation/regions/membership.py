@@ -7,7 +7,7 @@ else is under way, and comes back.
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import World

@@ -8,7 +8,7 @@ import storagenode.feed.feed_state
 import storagenode.replicas.leading.feed
 import storagenode.replicas.replica
 import storagenode.workers.regions.batches
-from datamodel.catalog.global_tables import next_steps
+from catalog.global_tables import next_steps
 from proto.wire.link import Link
 from proto.wire.messages import Write
 from proto.wire.region_messages import SentTo, Version

@@ -19,8 +19,8 @@ import storagenode.workers.regions.sender
 import storagenode.workers.regions.tombstones
 from admin.control.regions import horizon, requests
 from admin.control.tables.table_jobs import TableJobs
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.rows import JobRow
+from catalog.regions import region_number
+from catalog.rows import JobRow
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from datamodel.items.stored_items import open_record, record_region, record_timestamp

@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 from admin.control.regions.known import RegionRefused, accept_loss
-from datamodel.catalog.rows import CATALOG_GROUP, NodeRow
+from catalog.rows import CATALOG_GROUP, NodeRow
 from storagenode.joining import joining
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call, contents, create, images_of

@@ -1,11 +1,11 @@
 """Two regions that are cut apart add indexes that contradict each other. When they meet, both take writes."""
 
 from admin.control.tables.settings_jobs import INTERVAL_S
-from datamodel.catalog.global_tables import shared_settings
+from catalog.global_tables import shared_settings
 from tests.simulation.clusters.copies import call
 from tests.simulation.patching import mutated
 from tests.simulation.regions.restores import TABLE, play
-from tests.unit.datamodel.catalog.test_conflicts import gsi, ttl
+from tests.unit.catalog.test_conflicts import gsi, ttl
 
 TEXT, NUMBER = {"S": "text"}, {"N": "7"}
 REFUSED = "ValidationException"

@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from admin.control.regions import horizon
-from datamodel.catalog.global_tables.repairs import horizon_us
+from catalog.global_tables.repairs import horizon_us
 from storagenode.feed.recording import DELETIONS_FULL
 from storagenode.workers.regions import tombstones
 from tests.simulation.clusters import processes

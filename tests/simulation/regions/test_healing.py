@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
+from catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from runtime.cluster.catalog import insert
 from runtime.process.http_client import HttpResponse
 from storagenode.engines.engine import data_range

@@ -7,8 +7,8 @@ import pytest
 
 from admin.control.peers import CallFailed
 from admin.control.regions.requests import RepairRequests
-from datamodel.catalog.global_tables.members import members_of
-from datamodel.catalog.global_tables.watching import Watch, disagreements, states
+from catalog.global_tables.members import members_of
+from catalog.global_tables.watching import Watch, disagreements, states
 from proto.replication_pb2 import ApplyRequest
 from storagenode.workers.regions import sender
 from tests.simulation.clusters.copies import call, contents, images_of

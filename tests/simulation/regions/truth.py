@@ -16,8 +16,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from catalog.regions import region_number
+from catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION

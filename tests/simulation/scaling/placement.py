@@ -4,8 +4,8 @@ from collections import Counter
 
 from admin.control.placing.drains import order_for
 from admin.control.placing.space import space_of
-from datamodel.catalog.job_kinds import REPLACE_REPLICA
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.job_kinds import REPLACE_REPLICA
+from catalog.rows import CATALOG_GROUP
 from tests.cluster.copysets import why_not_on_copysets
 from tests.simulation.clusters.processes import StorageProcess
 

@@ -13,9 +13,9 @@ import pytest
 from msgspec import structs
 
 from admin.control.splits.split_jobs import leave_split
-from datamodel.metrics.series import CONSUMED_WRITES, of_table
 from runtime.history import journal, recorder, table
 from runtime.history.journal import Journal
+from services.metrics.series import CONSUMED_WRITES, of_table
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect

@@ -10,7 +10,7 @@ import pytest
 
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
 from admin.control.splits.split_jobs import leave_split
-from datamodel.catalog.rows import REFUSED_SPLITS
+from catalog.rows import REFUSED_SPLITS
 from storagenode.serving.splitting import ONE_ITEM, SETTLE_S
 from tests.simulation.clusters.copies import contents, create, put
 from tests.simulation.groups.recovery.scenes import await_whole, view_of

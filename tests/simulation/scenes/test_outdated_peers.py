@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto.wire import link
 from storagenode.joining import joining
 from tests.simulation.clusters.copies import create, put

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from admin.control.moves import balance, repair
-from datamodel.catalog.strong_tables.regions import STRETCH, stretch_setting
+from catalog.strong_tables.regions import STRETCH, stretch_setting
 from proto import admin_pb2
 from raft.replica import Replica
 from runtime.cluster.catalog import update

@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import Any
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import RouterProcess, StorageProcess
 from tests.simulation.clusters.workload import collect

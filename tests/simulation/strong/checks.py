@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.rows import FIRST_USER_TABLE_ID
+from catalog.tables.system_tables import TOKENS_TABLE
 from tests.simulation.strong.installation import Installation, WatchedCluster
 
 VOTES_S = 0.1

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from admin.control.lease import LEASE_S
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
 from proto.wire.feed_messages import ReadFeed
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView

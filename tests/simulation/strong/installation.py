@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from runtime.cluster.catalog_view import CatalogView
 from runtime.settings.stretch import StretchOptions
 from storagenode.joining.bootstrap import InitialNode

@@ -13,8 +13,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from admin.control.strong_tables.conversion import copier, handover, retiring, sides
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import Step
+from catalog.tables.table_descriptions import TableDescription
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import check_histories

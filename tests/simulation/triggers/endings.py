@@ -13,7 +13,7 @@ from functools import partial
 from msgspec import structs
 
 from admin.triggers.status import describe_triggers
-from datamodel.catalog.triggers.rows import STREAM_ENDED, MappingRow
+from catalog.triggers.rows import STREAM_ENDED, MappingRow
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes, workload
 from tests.simulation.clusters.cluster import Cluster, Site

@@ -10,7 +10,7 @@ from functools import partial
 from admin.control.splits.split_jobs import leave_split
 from admin.triggers.context import TriggerOptions, all_triggers
 from admin.triggers.delivery import lane, reader
-from datamodel.catalog.triggers.rows import (
+from catalog.triggers.rows import (
     Code,
     DestinationRow,
     FunctionRow,

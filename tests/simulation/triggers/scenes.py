@@ -15,14 +15,8 @@ from admin.control.placing.lost_disks import LostReplica
 from admin.control.splits.split_jobs import leave_split
 from admin.triggers.context import TriggerOptions, all_triggers
 from admin.triggers.status import TriggerMetrics, describe_triggers
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
-from datamodel.catalog.triggers.rows import (
-    Code,
-    DestinationRow,
-    FunctionRow,
-    MappingRow,
-    MappingSettings,
-)
+from catalog.tables.system_tables import TRIGGERS_TABLE
+from catalog.triggers.rows import Code, DestinationRow, FunctionRow, MappingRow, MappingSettings
 from datamodel.items.key_encoding import encode_key
 from runtime.cluster.catalog import insert, update
 from runtime.process.http_client import HttpResponse

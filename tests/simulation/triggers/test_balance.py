@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from admin.triggers.status import TriggerMetrics, given_up
-from datamodel.catalog.triggers.rows import STREAM_ENDED, STREAM_ENDED_WITH_LOSS
+from catalog.triggers.rows import STREAM_ENDED, STREAM_ENDED_WITH_LOSS
 from runtime.streams.stream_ids import parse_sequence_number
 from storagenode.workers.streams import destinations
 from tests.simulation.clusters import processes

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from admin.triggers.context import all_triggers
 from admin.triggers.targets import destinations
-from datamodel.catalog.triggers.rows import Code, DestinationRow, FunctionRow
+from catalog.triggers.rows import Code, DestinationRow, FunctionRow
 from runtime.cluster.catalog import insert, remove, update
 from runtime.process.http_client import ConnectTimeout, HttpResponse
 from tests.simulation.clusters.copies import call

@@ -148,7 +148,9 @@ def windows_files():
     change(selectors, DefaultSelector=SocketSelector)
     sys.stdout.reconfigure(encoding="cp1252", newline="\r\n")
     warnings.simplefilter("ignore", EncodingWarning)
-    packages = r"(admin|cli|datamodel|proto|quorate|raft|router|runtime|storagenode)\b"
+    packages = (
+        r"(admin|catalog|cli|datamodel|proto|quorate|raft|router|runtime|services|storagenode)\b"
+    )
     warnings.filterwarnings("error", category=EncodingWarning, module=packages)
 
 

@@ -24,6 +24,7 @@ HERE = Path(__file__).parent
 UNREACHED = 1 << 30
 PRODUCT = (
     "admin",
+    "catalog",
     "cli",
     "datamodel",
     "proto",
@@ -31,6 +32,7 @@ PRODUCT = (
     "raft",
     "router",
     "runtime",
+    "services",
     "storagenode",
 )
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from admin.control.nodes import NodeRefused, NodeUnreachable, partition_message
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto import control_pb2
 from proto.wire.feed_messages import TableRules
 from proto.wire.places import ReplicaAddress

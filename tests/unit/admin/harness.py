@@ -17,14 +17,14 @@ from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
-from datamodel.catalog.global_tables.members import Member, State, members_of
-from datamodel.catalog.global_tables.membership import with_entries
-from datamodel.catalog.global_tables.repairs import epoch_of
-from datamodel.catalog.jobs import change_jobs, ending_stream, new_stream
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import JobRow, StreamRow, stream_key, table_key
-from datamodel.catalog.stored_rows import parse_row
-from datamodel.catalog.tables.table_descriptions import StreamSetting, TableDescription
+from catalog.global_tables.members import Member, State, members_of
+from catalog.global_tables.membership import with_entries
+from catalog.global_tables.repairs import epoch_of
+from catalog.jobs import change_jobs, ending_stream, new_stream
+from catalog.regions import Replication
+from catalog.rows import JobRow, StreamRow, stream_key, table_key
+from catalog.stored_rows import parse_row
+from catalog.tables.table_descriptions import StreamSetting, TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema, table_range
 from proto.replication_pb2 import ExchangeResponse, Proof

@@ -9,7 +9,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from admin.admin_api import AdminApi, AdminServer
 from admin.control.status.cluster_status import cluster_status
 from admin.control.tables.backfills import Backfill, fetch_backfills, is_filled
-from datamodel.catalog.rows import (
+from catalog.rows import (
     ADMIN_LEASE,
     DRAINED_NODES,
     JobRow,
@@ -18,7 +18,7 @@ from datamodel.catalog.rows import (
     SettingRow,
     StreamRow,
 )
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema, partition_bounds, table_range
 from proto import admin_pb2, admin_pb2_grpc, control_pb2

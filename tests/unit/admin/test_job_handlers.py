@@ -3,7 +3,7 @@
 import pytest
 
 from admin.control.jobs import merge_handlers
-from datamodel.catalog.job_kinds import CREATE_TABLE, DELETE_TABLE
+from catalog.job_kinds import CREATE_TABLE, DELETE_TABLE
 
 
 def test_a_second_handler_for_a_kind_is_refused():

@@ -3,7 +3,7 @@
 import asyncio
 
 from admin.control.lease import Lease
-from datamodel.catalog.rows import ADMIN_LEASE, setting_key
+from catalog.rows import ADMIN_LEASE, setting_key
 from runtime.cluster.catalog import CatalogClient
 from tests.unit.catalog_fakes import FakeCluster
 

@@ -8,8 +8,8 @@ from admin.control.moves.replica_jobs import new_job
 from admin.control.placing.lost_disks import LostReplica
 from admin.control.status.work_wording import show_work
 from admin.control.tables.backfills import Backfill
+from catalog.rows import JobRow, ReplicaRow
 from cli.operating.status import render_status, status_as_dict
-from datamodel.catalog.rows import JobRow, ReplicaRow
 from proto.control_pb2 import Progress
 from tests.unit.admin.fakes import NODES
 from tests.unit.admin.test_cluster_status import PARTITIONS, REPORTS, ROWS, report, status

@@ -9,8 +9,8 @@ import pytest
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes
 from admin.control.quiet import SAME_RUNS, SKIP_S_MAX, Quiet, RunSkipper
-from datamodel.catalog.rows import ADMIN_LEASE, DRAINED_NODES, NodeRow, SettingRow
-from datamodel.catalog.stored_rows import row_key
+from catalog.rows import ADMIN_LEASE, DRAINED_NODES, NodeRow, SettingRow
+from catalog.stored_rows import row_key
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView

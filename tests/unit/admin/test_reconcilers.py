@@ -10,7 +10,7 @@ from admin.control.reconcilers import ReconcileLoop, Reconciler
 from admin.control.regions import known
 from admin.control.regions.known import RegionReconciler
 from admin.control.schedule import IDLE_S, Schedule
-from datamodel.catalog.rows import REGIONS_AT_START
+from catalog.rows import REGIONS_AT_START
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from tests.support.modelled_cluster import run as in_virtual_time
 from tests.unit.admin.harness import run

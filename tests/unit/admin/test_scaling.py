@@ -7,8 +7,8 @@ import msgspec
 from prometheus_client import CollectorRegistry
 
 from admin.control.scaling.scaler import ORPHAN_MS, POLL_MS, Scaler
-from datamodel.catalog.scaling.activities import Activities
-from datamodel.catalog.scaling.rows import (
+from catalog.scaling.activities import Activities
+from catalog.scaling.rows import (
     ACTIVITIES,
     TARGETS,
     ScalingRow,
@@ -16,16 +16,10 @@ from datamodel.catalog.scaling.rows import (
     read_target,
     target_row,
 )
-from datamodel.catalog.scaling.targets import (
-    Bounds,
-    Policy,
-    ScalableTarget,
-    ScheduledAction,
-    Tracking,
-)
-from datamodel.catalog.stored_rows import named_key
-from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS
-from datamodel.services.scaling.schedules import parse_timezone
+from catalog.scaling.targets import Bounds, Policy, ScalableTarget, ScheduledAction, Tracking
+from catalog.stored_rows import named_key
+from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS
+from services.scaling.schedules import parse_timezone
 from tests.unit.admin.harness import TABLE, index, run
 
 UNITS = dict.fromkeys(("read_units", "write_units", "warm_read_units", "warm_write_units"), 10)

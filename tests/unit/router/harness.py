@@ -4,11 +4,11 @@ import asyncio
 import json
 from dataclasses import replace
 
+from catalog.rows import PartitionRow, ReplicaRow
+from catalog.stored_rows import row_key
+from catalog.tables.system_tables import tokens_table
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.wording import NEWEST, WORDINGS
-from datamodel.catalog.rows import PartitionRow, ReplicaRow
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.tables.system_tables import tokens_table
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, partition_bounds
 from router.admission.throughput import Throughput
 from router.context import RequestContext, Services

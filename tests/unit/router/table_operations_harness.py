@@ -7,9 +7,9 @@ from dataclasses import replace
 import grpc
 import msgspec
 
-from datamodel.catalog.rows import JobRow, PartitionRow, ReplicaRow
-from datamodel.catalog.stored_rows import row_item
-from datamodel.catalog.tables.table_descriptions import initial_partitions
+from catalog.rows import JobRow, PartitionRow, ReplicaRow
+from catalog.stored_rows import row_item
+from catalog.tables.table_descriptions import initial_partitions
 from datamodel.items.key_encoding import partition_bounds
 from proto.replication_pb2 import DescribeTableResponse
 from router.context import RequestContext, Services

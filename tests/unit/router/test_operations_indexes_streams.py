@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.rows import PartitionRow, ReplicaRow, job_key, stream_key, table_key
+from catalog.rows import PartitionRow, ReplicaRow, job_key, stream_key, table_key
 from datamodel.items.global_indexes import index_range
 from runtime.cluster.catalog import insert, update
 from tests.unit.router.table_operations_harness import ARN, CREATE, run

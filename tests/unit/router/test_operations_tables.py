@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from datamodel.catalog.rows import job_key, table_key
+from catalog.rows import job_key, table_key
 from tests.unit.router.table_operations_harness import ARN, CREATE, run
 
 

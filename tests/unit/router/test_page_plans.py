@@ -2,9 +2,9 @@
 
 import pytest
 
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.items import QueryInput, ScanInput
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
 from datamodel.items.global_indexes import GlobalIndex, index_entry_key
 from datamodel.items.key_encoding import KeySchema, encode_key, table_range

@@ -7,16 +7,16 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.catalog.global_tables.legacy import new_global_table
-from datamodel.catalog.global_tables.members import Event, Member, State
-from datamodel.catalog.global_tables.membership import with_event, with_members
-from datamodel.catalog.global_tables.replica_updates import IN_USE
-from datamodel.catalog.global_tables.shared_settings import noted
-from datamodel.catalog.migrations.m1_members import adopted
-from datamodel.catalog.regions import TableReplica
-from datamodel.catalog.rows import REGIONS, SettingRow
-from datamodel.catalog.stored_rows import parse_row, row_item
-from datamodel.catalog.tables.table_descriptions import TimeToLive
+from catalog.global_tables.legacy import new_global_table
+from catalog.global_tables.members import Event, Member, State
+from catalog.global_tables.membership import with_event, with_members
+from catalog.global_tables.replica_updates import IN_USE
+from catalog.global_tables.shared_settings import noted
+from catalog.migrations.m1_members import adopted
+from catalog.regions import TableReplica
+from catalog.rows import REGIONS, SettingRow
+from catalog.stored_rows import parse_row, row_item
+from catalog.tables.table_descriptions import TimeToLive
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key
 from proto.replication_pb2 import (

@@ -5,10 +5,10 @@ import json
 from dataclasses import replace
 
 from admin.control.tables.policy_reconciler import PolicyReconciler
-from datamodel.catalog.identities.rows import User
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
-from datamodel.catalog.rows import CATALOG_GROUP, TableRow
-from datamodel.catalog.stored_rows import named_range, row_key
+from catalog.identities.rows import User
+from catalog.resource_policies.rows import ResourcePolicyRow
+from catalog.rows import CATALOG_GROUP, TableRow
+from catalog.stored_rows import named_range, row_key
 from datamodel.policies.evaluation import Decision, evaluate
 from datamodel.policies.principals import root_principal
 from proto.wire.feed_messages import ReadFeed

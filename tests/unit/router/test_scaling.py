@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from datamodel.api.generate import SCALING_MODEL_PATH, model_text, scaling_source
-from datamodel.services.scaling.requests import OPERATIONS, REQUEST_TYPES
 from router.services.scaling.operations import HANDLERS
 from router.transports.recognition import operation_of, target_of
+from services.scaling.requests import OPERATIONS, REQUEST_TYPES
 from tests.unit.router.table_operations_harness import CREATE, run
 
 ON_DEMAND = CREATE

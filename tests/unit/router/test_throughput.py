@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED
+from catalog.throughput.refusals import INDEX_WRITES_EXCEEDED
 from datamodel.items.global_indexes import GlobalIndex
 from proto.wire.messages import Refused, Unavailable, WrongPartition
 from proto.wire.transaction_messages import PREPARE

@@ -8,10 +8,10 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from datamodel.catalog.throughput.allowances import Allowance
-from datamodel.catalog.throughput.ledger import Ledger
-from datamodel.catalog.throughput.marks import Mark
-from datamodel.catalog.throughput.meters import REPORT_S, SOON_S, Meter, Meters
+from catalog.throughput.allowances import Allowance
+from catalog.throughput.ledger import Ledger
+from catalog.throughput.marks import Mark
+from catalog.throughput.meters import REPORT_S, SOON_S, Meter, Meters
 
 STEPS_S = 100
 

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.backups.times import is_unanswered, moment_of_call_us
+from catalog.backups.rows import BackupRow
+from catalog.backups.times import is_unanswered, moment_of_call_us
 from proto.wire.archive_messages import Archived
 from runtime.archive.formats import (
     BackupManifest,

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, SettingRow, table_key
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, SettingRow, table_key
+from catalog.stored_rows import row_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, partition_bounds
 from proto.wire.messages import Catalog, Get, Query, Write
 from proto.wire.places import Child, ReplicaAddress

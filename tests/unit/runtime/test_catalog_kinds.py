@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 import datamodel
-from datamodel.catalog import stored_rows
-from datamodel.catalog.job_kinds import JOB_KINDS, JobKind
-from datamodel.catalog.row_kinds import RowKind
-from datamodel.catalog.rows import SettingRow
-from datamodel.catalog.stored_rows import ROW_KINDS, row_item
-from datamodel.catalog.table_items import integer, text
+from catalog import stored_rows
+from catalog.job_kinds import JOB_KINDS, JobKind
+from catalog.row_kinds import RowKind
+from catalog.rows import SettingRow
+from catalog.stored_rows import ROW_KINDS, row_item
+from catalog.table_items import integer, text
 from runtime.cluster.catalog import CatalogClient, insert
 from tests.unit.catalog_fakes import FakeCluster
 
@@ -109,7 +109,17 @@ def modules_that_make(pattern):
     root = Path(datamodel.__file__).parent.parent
     return [
         import_module(".".join(path.relative_to(root).with_suffix("").parts))
-        for package in ("datamodel", "proto", "runtime", "router", "admin", "cli", "storagenode")
+        for package in (
+            "datamodel",
+            "catalog",
+            "services",
+            "proto",
+            "runtime",
+            "router",
+            "admin",
+            "cli",
+            "storagenode",
+        )
         for path in (root / package).rglob("*.py")
         if re.search(pattern, path.read_bytes())
     ]

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from datamodel.catalog.rows import RECOVERY_SHIFT
+from catalog.rows import RECOVERY_SHIFT
 from proto.wire.feed_messages import FeedPage, FeedRecord
 from proto.wire.messages import Hello
 from runtime.cluster.continuity_rules import DiskState, LastChange, disk_state, why_broken

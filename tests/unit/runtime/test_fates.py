@@ -6,9 +6,9 @@
 import re
 from pathlib import Path
 
-from datamodel.catalog.fates import FATES, HIDDEN_FATES, STRONG_FATES, InBackup, InRestore
-from datamodel.catalog.stored_rows import ROW_KINDS
-from datamodel.catalog.tables.system_tables import SUBJECTS
+from catalog.fates import FATES, HIDDEN_FATES, STRONG_FATES, InBackup, InRestore
+from catalog.stored_rows import ROW_KINDS
+from catalog.tables.system_tables import SUBJECTS
 
 MANUAL = Path(__file__).parents[3] / "docs/run/cluster-backups.md"
 ROWS = {
@@ -20,7 +20,7 @@ ROWS = {
 
 
 def test_every_kind_of_row_and_every_hidden_table_declares_its_fate():
-    """A new kind needs an entry in `datamodel/catalog/fates.py`."""
+    """A new kind needs an entry in `catalog/fates.py`."""
     assert FATES.keys() == {kind.row_type for kind in ROW_KINDS}
     assert HIDDEN_FATES.keys() == SUBJECTS.keys()
 

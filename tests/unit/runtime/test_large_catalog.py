@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow, SettingRow
-from datamodel.catalog.stored_rows import row_key
+from catalog.rows import CATALOG_GROUP, PartitionRow, SettingRow
+from catalog.stored_rows import row_key
 from datamodel.items.key_encoding import table_range
 from proto.wire.messages import Discover, Stats
 from router.routing import table_sizes

@@ -5,10 +5,10 @@ import logging
 
 import pytest
 
-from datamodel.catalog.rows import CATALOG_RANGE, PartitionRow
-from datamodel.catalog.stored_rows import row_item, row_key
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import CATALOG_RANGE, PartitionRow
+from catalog.stored_rows import row_item, row_key
+from catalog.tables.system_tables import HISTORY_TABLE
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema
 from datamodel.items.stored_items import pack_record

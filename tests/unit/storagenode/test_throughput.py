@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from datamodel.catalog.throughput.meters import Use
+from catalog.throughput.meters import Use
 from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.messages import Get, NotLeader, Refused, Value, Write, Written
 from proto.wire.throughput_messages import AskUse, Portions, TellUse, UseReply

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from datamodel.catalog.dax.rows import DaxConfiguration
-from datamodel.catalog.identities.rows import User
-from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
+from catalog.dax.rows import DaxConfiguration
+from catalog.identities.rows import User
+from catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
 from tests.local.backups.everything import NEW_KEY, OLD_KEY
 from tests.local.backups.operators import missing, operated, table_names
 from tests.local.database import on_loop

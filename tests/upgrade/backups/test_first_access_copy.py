@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from admin.control.cluster_backups.stored import AccessCopy
-from datamodel.catalog.identities.rows import secret_context
+from catalog.identities.rows import secret_context
 from runtime.access.secret_cipher import MasterKey, open_under
 from runtime.archive.formats import decode_document
 

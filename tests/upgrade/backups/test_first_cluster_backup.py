@@ -10,13 +10,13 @@ from admin.control.cluster_backups.stored import (
     PlannedTable,
     RestorePlan,
 )
-from datamodel.catalog.backups.rows import Moment
-from datamodel.catalog.cluster_backups.identities import naming
-from datamodel.catalog.cluster_backups.settings import setting_names
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import User, secret_context
-from datamodel.catalog.json_rows import table_of_text, table_text
-from datamodel.catalog.regions import Replication, TableReplica
+from catalog.backups.rows import Moment
+from catalog.cluster_backups.identities import naming
+from catalog.cluster_backups.settings import setting_names
+from catalog.identities.directory import Directory
+from catalog.identities.rows import User, secret_context
+from catalog.json_rows import table_of_text, table_text
+from catalog.regions import Replication, TableReplica
 from runtime.access.secret_cipher import MasterKey, open_under
 from runtime.archive.formats import decode_document
 from runtime.cluster.catalog_view import CatalogView

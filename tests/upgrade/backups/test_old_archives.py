@@ -5,8 +5,8 @@ import tarfile
 
 import pytest
 
-from datamodel.catalog.backups.rows import Moment
-from datamodel.catalog.json_rows import table_of_text
+from catalog.backups.rows import Moment
+from catalog.json_rows import table_of_text
 from runtime.archive import listing
 from runtime.archive.formats import home_in
 from runtime.archive.overlay import Overlay

@@ -17,9 +17,9 @@ from admin.control.backups.bulk_puts.puts import UNIT_BYTES, Checked, Checker, P
 from admin.control.backups.loads import Loads, Unsettled
 from admin.control.backups.sources import read_batches
 from admin.control.jobs import NotYet
-from datamodel.catalog.backups.bulk_puts import BulkRow, Tally
-from datamodel.catalog.backups.positions import Position
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.bulk_puts import BulkRow, Tally
+from catalog.backups.positions import Position
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import (
     ConditionalCheckFailedError,
     ItemCollectionSizeLimitExceededError,

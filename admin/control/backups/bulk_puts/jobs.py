@@ -31,9 +31,9 @@ from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import LongSteps
 from admin.control.backups.sources import OBJECTS_MAX
 from admin.control.jobs import Handler
-from datamodel.catalog.backups.bulk_puts import BulkRow, BulkStatus, Place, Tally
-from datamodel.catalog.job_kinds import BULK_PUT, JobKind, Step
-from datamodel.catalog.rows import JobRow
+from catalog.backups.bulk_puts import BulkRow, BulkStatus, Place, Tally
+from catalog.job_kinds import BULK_PUT, JobKind, Step
+from catalog.rows import JobRow
 from datamodel.files.bulk_reports import CONDITION_CHECK_FAILURE, operation_folder
 from runtime.cluster.catalog import (
     CatalogClient,

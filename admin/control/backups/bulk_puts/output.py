@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from itertools import count
 
 from admin.control.backups.bulk_puts.notes import Notes
-from datamodel.catalog.backups.bulk_puts import BulkRow
+from catalog.backups.bulk_puts import BulkRow
 from datamodel.files.bulk_reports import (
     REPORT_FILE_BYTES,
     Processed,

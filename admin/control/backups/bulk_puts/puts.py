@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.expressions import (
     check_placeholders,

@@ -25,11 +25,11 @@ from admin.control.backups.cuts import Cuts, Lost
 from admin.control.backups.exports.data_files import DataFiles, EntryT
 from admin.control.backups.long_steps import LongSteps
 from admin.control.jobs import Handler
-from datamodel.catalog.backups.exports import ExportRow, selection_of, summary_manifest
-from datamodel.catalog.backups.rows import Moment
-from datamodel.catalog.backups.times import end_of_millisecond_us
-from datamodel.catalog.job_kinds import EXPORT, JobKind, Step
-from datamodel.catalog.rows import JobRow
+from catalog.backups.exports import ExportRow, selection_of, summary_manifest
+from catalog.backups.rows import Moment
+from catalog.backups.times import end_of_millisecond_us
+from catalog.job_kinds import EXPORT, JobKind, Step
+from catalog.rows import JobRow
 from datamodel.files.export_layout import DataFile, ExportLayout
 from datamodel.files.export_lines import ExportLines
 from datamodel.items.items import decode_item, item_size

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.bulk import CsvOptions, ImportTableInput
-from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
 from datamodel.files.records import Entry, Fault, Layout, cut
 from datamodel.items.items import check_item_size, encode_item

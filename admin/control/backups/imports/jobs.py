@@ -29,16 +29,16 @@ from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
 from admin.control.backups.sources import OBJECTS_MAX, Batch, read_batches, survey
 from admin.control.jobs import NotYet, Waits
-from datamodel.catalog.backups.arns import import_arn
-from datamodel.catalog.backups.imports import (
+from catalog.backups.arns import import_arn
+from catalog.backups.imports import (
     ERRORS_LISTED_MAX,
     ERRORS_TOLD_MAX,
     ImportRow,
     validation_message,
 )
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import Step
+from catalog.rows import JobRow
+from catalog.tables.table_descriptions import TableDescription
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, remove, update
 from runtime.encryption.store_keys import is_encrypting

@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
-from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window, row_name
-from datamodel.catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
-from datamodel.catalog.cluster_backups.wording import time_text
-from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
+from catalog.backups.rows import ArchiveRow, Moment, Window, row_name
+from catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
+from catalog.cluster_backups.wording import time_text
+from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from proto.wire.archive_messages import Watermark
 from runtime.cluster.catalog import CatalogClient
 

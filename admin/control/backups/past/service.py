@@ -15,9 +15,9 @@ from msgspec import DecodeError, json
 
 from admin.control.backups.cuts import Cuts, Lost
 from admin.control.backups.past.moments import Behind, Moments, NoSuchMoment, windows_from
-from datamodel.catalog.backups.rows import Moment, Window
-from datamodel.catalog.cluster_backups.wording import time_text
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.rows import Moment, Window
+from catalog.cluster_backups.wording import time_text
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import AccessDeniedError, ValidationError
 from datamodel.expressions.digests import digest_of_item
 from datamodel.items.attribute_values import AttributeValue, normalise_value

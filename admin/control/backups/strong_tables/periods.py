@@ -6,9 +6,9 @@ from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import ArchiveRow, RegionPeriod, row_name
-from datamodel.catalog.rows import TableRow
-from datamodel.catalog.strong_tables.archives import period_in, replica_regions, with_period
+from catalog.backups.rows import ArchiveRow, RegionPeriod, row_name
+from catalog.rows import TableRow
+from catalog.strong_tables.archives import period_in, replica_regions, with_period
 from runtime.cluster.catalog import CatalogClient, WriteConflict, insert, unchanged, update
 from runtime.cluster.stretch import StretchConnection
 

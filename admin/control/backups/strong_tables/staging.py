@@ -16,10 +16,10 @@ from admin.control.backups.loads import RETRY_S
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import RestoreRow
-from datamodel.catalog.job_kinds import DELETE_TABLE
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
-from datamodel.catalog.strong_tables.archives import staging_prefix
+from catalog.backups.rows import RestoreRow
+from catalog.job_kinds import DELETE_TABLE
+from catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
+from catalog.strong_tables.archives import staging_prefix
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import encode_key, table_range
 from proto.wire.messages import Page, Query

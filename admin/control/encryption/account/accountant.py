@@ -23,8 +23,8 @@ from admin.control.encryption.landmarks import landmarks
 from admin.control.encryption.states import disks_of, encryption_row
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.rows import CATALOG_GROUP, REGIONS, NodeRow
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.rows import CATALOG_GROUP, REGIONS, NodeRow
 from proto import replication_pb2, replication_pb2_grpc
 from proto.admin_pb2 import KeyAccount
 from proto.wire.key_messages import KeyReport

@@ -13,12 +13,12 @@ from admin.control.cluster_backups.stored import folder_of
 from admin.control.encryption.account.evidence import Evidence, StoreContents
 from admin.control.encryption.landmarks import StoreLacks, landmarks, unmet
 from admin.control.encryption.states import encryption_row
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKeysRow
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.tables.encryption import BUILT_IN
+from catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.wording import some
+from catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKeysRow
+from catalog.kms.rows import KmsKey
+from catalog.tables.encryption import BUILT_IN
 from proto.admin_pb2 import KeyAccount, KeyNeeds
 from runtime.archive.formats import home_in, table_folder
 from runtime.cluster.catalog_view import CatalogView

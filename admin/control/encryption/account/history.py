@@ -10,10 +10,10 @@ from admin.control.backups.home import Home
 from admin.control.encryption.account.survey import cluster_homes
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.access_rows import CLUSTER, KeyringRow
-from datamodel.catalog.backups.rows import RestoreRow
-from datamodel.catalog.kms.encryption_rows import KeyHistoryRow, TableKeysRow
-from datamodel.catalog.tables.encryption import KeyName
+from catalog.access_rows import CLUSTER, KeyringRow
+from catalog.backups.rows import RestoreRow
+from catalog.kms.encryption_rows import KeyHistoryRow, TableKeysRow
+from catalog.tables.encryption import KeyName
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import home_in
 from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update

@@ -12,7 +12,7 @@ from zlib_ng.zlib_ng import crc32
 from admin.control.cluster_backups.stored import AccessCopy, ClusterManifest
 from admin.control.encryption.account.evidence import StoreContents
 from admin.control.encryption.landmarks import Landmark, Lookout
-from datamodel.catalog.kms.rows import KmsKey, master_key_ids
+from catalog.kms.rows import KmsKey, master_key_ids
 from runtime.archive.formats import Damaged, NewerArchive
 from runtime.archive.listing import homes, read_object
 from runtime.encryption.needs import sealed_under

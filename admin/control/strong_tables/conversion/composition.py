@@ -8,7 +8,7 @@ from admin.control.strong_tables.conversion.leaving import LeavingJobs
 from admin.control.strong_tables.conversion.retiring import Retirements
 from admin.control.strong_tables.conversion.sides import Cluster
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
 from runtime.cluster.stretch import StretchConnection
 
 

@@ -22,9 +22,9 @@ from admin.control.strong_tables.conversion.successors import hand_over_stream
 from admin.control.strong_tables.conversion.together import Together
 from admin.control.strong_tables.members import UUID_BYTES
 from admin.control.tables.partitions import placing_args
-from datamodel.catalog.job_kinds import CREATE_TABLE, Step
-from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
-from datamodel.catalog.strong_tables.conversions import (
+from catalog.job_kinds import CREATE_TABLE, Step
+from catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
+from catalog.strong_tables.conversions import (
     can_be_undone,
     committed_stretch_row,
     entered_home_row,
@@ -35,10 +35,10 @@ from datamodel.catalog.strong_tables.conversions import (
     why_unsettled,
     with_fence,
 )
-from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.strong_tables.streams import with_successor
-from datamodel.catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
+from catalog.strong_tables.regions import STRETCH, stretch_regions
+from catalog.strong_tables.settings import belong_together
+from catalog.strong_tables.streams import with_successor
+from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, unchanged
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.new_tables import numbered

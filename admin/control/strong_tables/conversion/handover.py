@@ -30,13 +30,13 @@ from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.progress import FROM_THE_START, begun, stored_progress
 from admin.control.strong_tables.conversion.sides import Cluster, Side
 from admin.control.strong_tables.conversion.together import SharedFence, Together
-from datamodel.catalog.global_tables.waiting import waiting_reason, with_waiting_reason
-from datamodel.catalog.job_kinds import SPLIT, Step
-from datamodel.catalog.jobs import rules_job
-from datamodel.catalog.rows import CATALOG_GROUP, JobRow
-from datamodel.catalog.strong_tables.archives import why_fence_must_wait
-from datamodel.catalog.strong_tables.conversions import with_fence
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.global_tables.waiting import waiting_reason, with_waiting_reason
+from catalog.job_kinds import SPLIT, Step
+from catalog.jobs import rules_job
+from catalog.rows import CATALOG_GROUP, JobRow
+from catalog.strong_tables.archives import why_fence_must_wait
+from catalog.strong_tables.conversions import with_fence
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share
 from proto.wire.copy_messages import CopyReport
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WriteConflict, insert, update

@@ -24,9 +24,9 @@ from admin.control.strong_tables.conversion.retiring import close_partitions
 from admin.control.strong_tables.conversion.successors import hand_over_stream
 from admin.control.strong_tables.conversion.together import Together
 from admin.control.tables.partitions import PartitionLifecycle, placing_args
-from datamodel.catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.strong_tables.conversions import (
+from catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
+from catalog.rows import JobRow
+from catalog.strong_tables.conversions import (
     ended_stretch_row,
     has_ended,
     leaving_target,
@@ -34,8 +34,8 @@ from datamodel.catalog.strong_tables.conversions import (
     opened_row,
     why_unsettled,
 )
-from datamodel.catalog.strong_tables.settings import belong_together
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.strong_tables.settings import belong_together
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, no_job, remove, update
 
 log = logging.getLogger(__name__)

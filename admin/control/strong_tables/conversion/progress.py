@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from datamodel.catalog.rows import JobRow
+from catalog.rows import JobRow
 from proto.wire.copy_messages import CopyReport
 
 _SCANNED: Final = "done"

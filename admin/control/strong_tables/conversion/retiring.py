@@ -14,10 +14,10 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.conversion.handover import Surroundings
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import RETIRE_PARTITIONS
-from datamodel.catalog.rows import JobRow, StreamRow
-from datamodel.catalog.strong_tables.conversions import conversion_job
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.job_kinds import RETIRE_PARTITIONS
+from catalog.rows import JobRow, StreamRow
+from catalog.strong_tables.conversions import conversion_job
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import insert, remove, update
 
 GRACE_S: Final = 15.0

@@ -9,8 +9,8 @@ import msgspec
 
 from admin.control.jobs import NotYet
 from admin.control.tables.backfills import is_filled
-from datamodel.catalog.rows import PartitionRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, encode_key, table_range
 from proto.wire.copy_messages import AskCopy, CopyReport

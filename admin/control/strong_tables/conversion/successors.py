@@ -5,11 +5,11 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.strong_tables.conversion.handover import Surroundings
-from datamodel.catalog.jobs import ending_stream, new_stream
-from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from datamodel.catalog.rows import StreamRow, stream_key
-from datamodel.catalog.strong_tables.streams import relabelled
-from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn
+from catalog.jobs import ending_stream, new_stream
+from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.rows import StreamRow, stream_key
+from catalog.strong_tables.streams import relabelled
+from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.policies.moving import UnmovablePolicy, moved_document
 from runtime.cluster.catalog import RowWrite, insert, update
 

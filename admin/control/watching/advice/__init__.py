@@ -1,4 +1,4 @@
-"""The admin's answer to `quorate advise`: it reads the history, and lets `datamodel.advice` decide.
+"""The admin's answer to `quorate advise`: it reads the history, and lets `services.advice` decide.
 
     service.py    the call, page by page
     tables.py     gathers what is known of one table

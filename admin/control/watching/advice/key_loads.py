@@ -15,10 +15,10 @@ from admin.control.tables.heat_frames import (
     topic_of,
 )
 from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, fetch_key_shares
-from datamodel.advice.hot_keys import LOAD_MIN, KeyLoad
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.table import HistoryTable, time_key
+from services.advice.hot_keys import LOAD_MIN, KeyLoad
 
 
 class KeyLoadReader:

@@ -1,12 +1,12 @@
-"""The results of `datamodel.advice` as messages. Pure."""
+"""The results of `services.advice` as messages. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import asdict
 
-from datamodel.advice.costs import Cost, class_of
-from datamodel.advice.nodes import Headroom
-from datamodel.advice.usage import TableUsage
 from proto import admin_pb2
+from services.advice.costs import Cost, class_of
+from services.advice.nodes import Headroom
+from services.advice.usage import TableUsage
 
 
 def node_message(node: Headroom) -> admin_pb2.NodeHeadroom:

@@ -1,10 +1,10 @@
 """Gathers what is known of one storage node."""
 
 from admin.control.node_reports import Report
-from datamodel.advice.nodes import Headroom, headroom
-from datamodel.advice.usage import Span
-from datamodel.metrics.series import CLUSTER, series_of
 from runtime.history.metrics import Metrics
+from services.advice.nodes import Headroom, headroom
+from services.advice.usage import Span
+from services.metrics.series import CLUSTER, series_of
 
 
 async def read_headroom(metrics: Metrics, name: str, report: Report | str, span: Span) -> Headroom:

@@ -13,26 +13,26 @@ from admin.control.watching.advice.key_loads import KeyLoadReader
 from admin.control.watching.advice.messages import node_message, table_message
 from admin.control.watching.advice.nodes import read_headroom
 from admin.control.watching.advice.tables import TableReader
-from datamodel.advice.commands import Commands
-from datamodel.advice.costs import LEFT_OUT, table_costs
-from datamodel.advice.coverage import Coverage, coverage, searched
-from datamodel.advice.findings import Finding
-from datamodel.advice.hot_keys import hot_partition_keys
-from datamodel.advice.nodes import node_findings
-from datamodel.advice.prices import BadPrices, PriceList, read_prices, shipped_text
-from datamodel.advice.usage import Span, TableUsage
-from datamodel.catalog.rows import NodeRow
-from datamodel.catalog.strong_tables.regions import stretch_regions
-from datamodel.catalog.tables.system_tables import users_tables
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import NodeRow
+from catalog.strong_tables.regions import stretch_regions
+from catalog.tables.system_tables import users_tables
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.listings import page_of
-from datamodel.metrics.series import CLUSTER, DAY_S, DYNAMODB, MINUTE_S, Series, minute_of
 from datamodel.plurals import counted
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable
+from services.advice.commands import Commands
+from services.advice.costs import LEFT_OUT, table_costs
+from services.advice.coverage import Coverage, coverage, searched
+from services.advice.findings import Finding
+from services.advice.hot_keys import hot_partition_keys
+from services.advice.nodes import node_findings
+from services.advice.prices import BadPrices, PriceList, read_prices, shipped_text
+from services.advice.usage import Span, TableUsage
+from services.metrics.series import CLUSTER, DAY_S, DYNAMODB, MINUTE_S, Series, minute_of
 
 DAYS: Final = 7
 DAYS_MAX: Final = 35

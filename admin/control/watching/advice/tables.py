@@ -8,21 +8,24 @@ from typing import Final
 
 from admin.control.node_reports import Report
 from admin.control.strong_tables.sizes import fetch_strong_sizes
-from datamodel.advice import problems
-from datamodel.advice.commands import Commands
-from datamodel.advice.costs import Cost
-from datamodel.advice.findings import Finding
-from datamodel.advice.prices import PriceList
-from datamodel.advice.problems import THROTTLE_CAUSES, ThrottledKeys, Throttles
-from datamodel.advice.replay import Capacity
-from datamodel.advice.savings import savings
-from datamodel.advice.usage import Span, TableUsage, part_usage
-from datamodel.catalog.insight_rows import PKT, InsightRow, insight_row_name
-from datamodel.catalog.scaling.rows import TARGETS, read_target
-from datamodel.catalog.scaling.targets import Place, Side
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.insight_rows import PKT, InsightRow, insight_row_name
+from catalog.scaling.rows import TARGETS, read_target
+from catalog.scaling.targets import Place, Side
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX
-from datamodel.metrics.series import (
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.stretch import StretchConnection
+from runtime.history.history import History
+from services.advice import problems
+from services.advice.commands import Commands
+from services.advice.costs import Cost
+from services.advice.findings import Finding
+from services.advice.prices import PriceList
+from services.advice.problems import THROTTLE_CAUSES, ThrottledKeys, Throttles
+from services.advice.replay import Capacity
+from services.advice.savings import savings
+from services.advice.usage import Span, TableUsage, part_usage
+from services.metrics.series import (
     CLUSTER,
     CONSUMED_READS,
     CONSUMED_WRITES,
@@ -34,10 +37,7 @@ from datamodel.metrics.series import (
     of_table,
     series_of,
 )
-from datamodel.services.scaling.capacity import capacity_of
-from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.stretch import StretchConnection
-from runtime.history.history import History
+from services.scaling.capacity import capacity_of
 
 KEYS_MAX: Final = 5
 """Maximum number of most throttled keys that a finding names."""

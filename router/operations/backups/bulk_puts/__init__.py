@@ -1,1 +1,1 @@
-"""Operations on bulk puts, one file each. The rules are in `datamodel.catalog.backups.bulk_puts`."""
+"""Operations on bulk puts, one file each. The rules are in `catalog.backups.bulk_puts`."""

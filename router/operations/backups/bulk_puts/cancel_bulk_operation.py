@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from catalog.backups.wording import invalid_request
 from datamodel.api.requests.bulk import CancelBulkOperationInput
-from datamodel.catalog.backups.wording import invalid_request
 from router.context import Call
 from router.operations.backups.bulk_puts.describe_bulk_operation import fetch_bulk_put
 from router.tables.management import change_catalog

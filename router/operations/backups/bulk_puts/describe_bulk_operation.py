@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.arns import bulk_operation_not_found, parse_bulk_operation_arn
+from catalog.backups.bulk_puts import BulkRow, render_bulk_put
 from datamodel.api.requests.bulk import DescribeBulkOperationInput
-from datamodel.catalog.backups.arns import bulk_operation_not_found, parse_bulk_operation_arn
-from datamodel.catalog.backups.bulk_puts import BulkRow, render_bulk_put
 from router.context import Call
 from router.tables.management import left_s
 

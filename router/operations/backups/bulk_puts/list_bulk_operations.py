@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.bucket_jobs import newest_first
+from catalog.backups.bulk_puts import BulkRow, render_bulk_summary
 from datamodel.api.requests.bulk import ListBulkOperationsInput
-from datamodel.catalog.backups.bucket_jobs import newest_first
-from datamodel.catalog.backups.bulk_puts import BulkRow, render_bulk_summary
 from router.context import Call
 from router.tables.management import left_s
 

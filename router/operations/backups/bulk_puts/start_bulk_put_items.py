@@ -3,21 +3,21 @@
 from collections.abc import Mapping
 from typing import Any
 
-from datamodel.api.requests.bulk import StartBulkPutItemsInput
-from datamodel.catalog.backups.arns import new_id
-from datamodel.catalog.backups.bulk_puts import (
+from catalog.backups.arns import new_id
+from catalog.backups.bulk_puts import (
     BulkRow,
     check_bulk_put,
     new_bulk_put,
     render_bulk_put,
     with_defaults,
 )
-from datamodel.catalog.backups.jobs import why_no_archives
-from datamodel.catalog.backups.wording import invalid_request
-from datamodel.catalog.job_kinds import BULK_PUT
-from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.table_descriptions import table_not_found
+from catalog.backups.jobs import why_no_archives
+from catalog.backups.wording import invalid_request
+from catalog.job_kinds import BULK_PUT
+from catalog.rows import JobRow
+from catalog.tables.encryption import check_is_accessible
+from catalog.tables.table_descriptions import table_not_found
+from datamodel.api.requests.bulk import StartBulkPutItemsInput
 from datamodel.errors import IdempotentParameterMismatchError, ResourceInUseError
 from router.context import Call
 from router.operations.backups.client_tokens import claim_token

@@ -1,1 +1,1 @@
-"""Operations on exports, one file each. The rules are in `datamodel.catalog.backups.export_requests`."""
+"""Operations on exports, one file each. The rules are in `catalog.backups.export_requests`."""

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.arns import export_not_found, parse_export_arn
+from catalog.backups.exports import ExportRow, render_export
 from datamodel.api.requests.bulk import DescribeExportInput
-from datamodel.catalog.backups.arns import export_not_found, parse_export_arn
-from datamodel.catalog.backups.exports import ExportRow, render_export
 from router.context import Call
 from router.tables.management import left_s
 

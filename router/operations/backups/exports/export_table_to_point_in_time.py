@@ -7,20 +7,20 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from datamodel.api.requests.bulk import ExportTableToPointInTimeInput
-from datamodel.catalog.backups.arns import new_id
-from datamodel.catalog.backups.export_requests import (
+from catalog.backups.arns import new_id
+from catalog.backups.export_requests import (
     RUNNING_MAX,
     asked_time_ms,
     check_export,
     exported_table,
     new_export,
 )
-from datamodel.catalog.backups.exports import ExportRow, render_export
-from datamodel.catalog.backups.jobs import READS_ARCHIVE
-from datamodel.catalog.job_kinds import EXPORT
-from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.backups.exports import ExportRow, render_export
+from catalog.backups.jobs import READS_ARCHIVE
+from catalog.job_kinds import EXPORT
+from catalog.tables.encryption import check_is_accessible
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.api.requests.bulk import ExportTableToPointInTimeInput
 from datamodel.errors import (
     ExportConflictError,
     LimitExceededError,

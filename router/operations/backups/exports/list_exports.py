@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from catalog.backups.bucket_jobs import newest_first
+from catalog.backups.export_requests import exported_table
+from catalog.backups.exports import ExportRow, render_export_summary
 from datamodel.api.requests.bulk import ListExportsInput
-from datamodel.catalog.backups.bucket_jobs import newest_first
-from datamodel.catalog.backups.export_requests import exported_table
-from datamodel.catalog.backups.exports import ExportRow, render_export_summary
 from router.context import Call
 from router.operations.backups.holders import stretch_rows
 from router.tables.lookup import fetch_table

@@ -1,1 +1,1 @@
-"""Operations on imports, one file each. The rules are in `datamodel.catalog.backups.import_requests`."""
+"""Operations on imports, one file each. The rules are in `catalog.backups.import_requests`."""

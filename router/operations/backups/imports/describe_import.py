@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.arns import import_not_found, parse_import_arn
+from catalog.backups.imports import ImportRow, render_import
 from datamodel.api.requests.bulk import DescribeImportInput
-from datamodel.catalog.backups.arns import import_not_found, parse_import_arn
-from datamodel.catalog.backups.imports import ImportRow, render_import
 from router.context import Call
 from router.tables.management import fetch_or_recall_row
 

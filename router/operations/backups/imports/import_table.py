@@ -4,22 +4,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from catalog.backups.arns import new_id
+from catalog.backups.import_requests import check_can_import, is_repeated, new_import, table_request
+from catalog.backups.imports import ImportRow, render_import
+from catalog.job_kinds import IMPORT_TABLE
+from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
 from datamodel.api.requests.bulk import ImportTableInput
-from datamodel.catalog.backups.arns import new_id
-from datamodel.catalog.backups.import_requests import (
-    check_can_import,
-    is_repeated,
-    new_import,
-    table_request,
-)
-from datamodel.catalog.backups.imports import ImportRow, render_import
-from datamodel.catalog.job_kinds import IMPORT_TABLE
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
-from datamodel.catalog.tables.table_quotas import (
-    check_can_add,
-    check_provisioned,
-    check_requested_on_demand,
-)
 from datamodel.errors import ImportConflictError, ResourceInUseError
 from router.context import Call
 from router.operations.backups.client_tokens import claim_token

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
+from catalog.backups.export_requests import exported_table
+from catalog.backups.import_requests import import_page
+from catalog.backups.imports import ImportRow, render_import_summary
 from datamodel.api.requests.bulk import ListImportsInput
-from datamodel.catalog.backups.export_requests import exported_table
-from datamodel.catalog.backups.import_requests import import_page
-from datamodel.catalog.backups.imports import ImportRow, render_import_summary
 from router.context import Call
 from router.tables.management import left_s
 

@@ -5,18 +5,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
-from datamodel.catalog.alarms.rows import (
-    ACTIONS_OF,
-    COMPOSITE_ALARM,
-    Account,
-    Alarms,
-    HistoryRow,
-    Settings,
-)
-from datamodel.cloudwatch.queries.evaluation import check_alarm
-from datamodel.cloudwatch.queries.plans import plan_queries
-from datamodel.services.alarms import listings, requests
-from datamodel.services.alarms.changes import Change
+from catalog.alarms.rows import ACTIONS_OF, COMPOSITE_ALARM, Account, Alarms, HistoryRow, Settings
 from router.access.permissions.resources import TagKeys
 from router.context import Call
 from router.services.cloudwatch.alarms.stored import (
@@ -30,6 +19,10 @@ from router.services.cloudwatch.alarms.stored import (
 from router.services.cloudwatch.calls import Handler, Members, in_turns, require_action
 from router.services.cloudwatch.insights import require_rules
 from runtime.history.alarms import item_of, topic_of
+from services.alarms import listings, requests
+from services.alarms.changes import Change
+from services.cloudwatch.queries.evaluation import check_alarm
+from services.cloudwatch.queries.plans import plan_queries
 
 READ_TOGETHER: Final = 101
 READ_MAX: Final = 2000

@@ -4,16 +4,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from datamodel.catalog.alarms.rows import Account, ActionRow, AlarmRow, Alarms, HistoryRow
-from datamodel.cloudwatch.errors import LimitExceeded
+from catalog.alarms.rows import Account, ActionRow, AlarmRow, Alarms, HistoryRow
 from datamodel.policies.variables import ContextValue
-from datamodel.services.alarms.changes import Change
 from router.access.permissions.resources import TagKeys
 from router.context import Call
 from router.services.cloudwatch.calls import require_action
 from router.services.scaling.target_rows import ATTEMPTS_MAX, left_s, now_ms
 from runtime.cluster.catalog import WritePlan
 from runtime.history.alarms import writes_of
+from services.alarms.changes import Change
+from services.cloudwatch.errors import LimitExceeded
 
 WAITING_MAX: Final = 10_000
 """Maximum actions and history items that may wait for an admin. Beyond it, requests that add some are refused."""

@@ -3,17 +3,17 @@
 from collections.abc import Mapping
 from typing import Final
 
-from datamodel.catalog.alarms.rows import Account, Alarms
-from datamodel.cloudwatch.errors import InvalidParameterValue, ResourceNotFoundException
-from datamodel.cloudwatch.names import dashboard_arn
-from datamodel.services.alarms import changes
-from datamodel.services.alarms.changes import Change
-from datamodel.services.alarms.requests import with_tags, without_tags
+from catalog.alarms.rows import Account, Alarms
 from router.access.permissions.resources import TagKeys
 from router.context import Call
 from router.services.cloudwatch import dashboards
 from router.services.cloudwatch.alarms.stored import account_of, change_alarms, fetch_alarms
 from router.services.cloudwatch.calls import Handler, Members, require_action
+from services.alarms import changes
+from services.alarms.changes import Change
+from services.alarms.requests import with_tags, without_tags
+from services.cloudwatch.errors import InvalidParameterValue, ResourceNotFoundException
+from services.cloudwatch.names import dashboard_arn
 
 
 def _named(arn: str, call: Call) -> tuple[str, bool]:

@@ -2,7 +2,7 @@
 //
 // The user's secret is used once and dropped. A session has a token and a secret of its own, in sessionStorage so that
 // a reload keeps them. Routers refuse both once the session has expired or was signed out
-// (datamodel/catalog/identities/console_sessions.py).
+// (catalog/identities/console_sessions.py).
 import { sessionSecret, toHex } from "./sigv4.js";
 
 export const SESSION_MS = 8 * 3600_000;

@@ -6,8 +6,8 @@ import logging
 
 import pytest
 
-from datamodel.catalog.alarms.rows import ALARM, OK, ActionRow, AlarmRow
-from datamodel.services.alarms import attempts
+from catalog.alarms.rows import ALARM, OK, ActionRow, AlarmRow
+from services.alarms import attempts
 from tests.integration.admin.alarms.world import (
     ALARMS,
     BUGS,

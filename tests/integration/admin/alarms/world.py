@@ -29,14 +29,14 @@ from admin.control.alarms.composite_evaluator import CompositeEvaluator
 from admin.control.alarms.context import ActionFailed, AlarmContext
 from admin.control.alarms.history_writer import HistoryWriter
 from admin.control.reconcilers import ReconcileLoop
-from datamodel.catalog.alarms.rows import ALARM, OK, Account, ActionRow, AlarmRow, HistoryRow
-from datamodel.services.alarms import attempts, changes, composites, verdicts
-from datamodel.services.alarms.changes import Change
-from datamodel.services.alarms.verdicts import Datapoint, Reading, Verdict
+from catalog.alarms.rows import ALARM, OK, Account, ActionRow, AlarmRow, HistoryRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.alarms import ALL_ALARMS, item_of, records_of, writes_of
 from runtime.history.table import HistoryUnavailable
+from services.alarms import attempts, changes, composites, verdicts
+from services.alarms.changes import Change
+from services.alarms.verdicts import Datapoint, Reading, Verdict
 from tests.unit.admin.access import world as access
 from tests.unit.admin.access.world import Violation, in_virtual_time
 from tests.unit.catalog_fakes import FakeCluster

@@ -15,8 +15,8 @@ from admin.control.placing.placement import Candidate, place_partitions
 from admin.control.placing.space import Space
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.status.copyset_state import copyset_state
+from catalog.rows import COPYSETS, NodeRow, PartitionRow, ReplicaRow, SettingRow
 from cli.operating.status import render_status
-from datamodel.catalog.rows import COPYSETS, NodeRow, PartitionRow, ReplicaRow, SettingRow
 from datamodel.items.key_encoding import partition_bounds
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView

@@ -12,12 +12,12 @@ from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
 from admin.control.watching.limits import Usage
+from catalog.strong_tables.troubles import UNREACHABLE
 from cli.diagnosing import parser
 from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine
 from cli.diagnosing.doctor.showing import as_json, as_text
 from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from cli.local.cluster_file import ClusterFileError
-from datamodel.catalog.strong_tables.troubles import UNREACHABLE
 from runtime.inspection import asking
 from runtime.inspection.asking import NOT_INSPECTED, SILENT, ClockReading, Process
 from runtime.inspection.checkup.measurements import (

@@ -16,7 +16,7 @@ from cli.copying.following.display import Display
 from cli.copying.following.export_loading import choose
 from cli.copying.following.lineage import OLDEST, Lineage, Listed
 from cli.copying.following.options import Options
-from datamodel.advice.prices import read_prices, shipped_text
+from services.advice.prices import read_prices, shipped_text
 
 
 def record(event="MODIFY", key="1", sequence=1, view="NEW_IMAGE", at=1000):

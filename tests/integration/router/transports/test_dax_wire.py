@@ -5,10 +5,10 @@ from decimal import Decimal
 
 import pytest
 
-from datamodel.dax.cbor import Malformed, Scanner, decode_all, encode
-from datamodel.dax.sort_numbers import decode_sort_number, encode_sort_number
 from datamodel.items.numbers import normalise_number
 from router.transports.dax.cache import Cache, Entry
+from services.dax.wire.cbor import Malformed, Scanner, decode_all, encode
+from services.dax.wire.sort_numbers import decode_sort_number, encode_sort_number
 from tests.fuzz.dax import any_value, fuzz
 from tests.local.database import on_loop
 from tests.support.dax import amazondax

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from datamodel.catalog.backups.rows import BackupRow
+from catalog.backups.rows import BackupRow
 from tests.local.backups.bucket_jobs import admin_of, kill_jobs, recoverable, settle
 from tests.local.database import HERE, Refused, on_loop, started
 from tests.local.encryption.locked_tables.keyed import encrypted, jobs_shown, new_key, switch, until

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import get_args
 
-from datamodel.catalog.job_kinds import JOB_KINDS
+from catalog.job_kinds import JOB_KINDS
 from router.operations.handlers import HANDLERS
 from router.transports.dax import connection
 from router.transports.grpc_calls.context import SERVICE
@@ -79,7 +79,7 @@ GATE = {"check_is_accessible", "check_key", "key_refusal", "open_table", "open_t
 """A module that imports one of these from the gate or the table lookup, or reads `key_refusal`, has asked."""
 GATE_MODULES = (
     "runtime.cluster.key_gate",
-    "datamodel.catalog.tables.encryption",
+    "catalog.tables.encryption",
     "router.tables.lookup",
 )
 

@@ -14,11 +14,11 @@ from admin.control.scrubs.indexes import scrub_indexes
 from admin.control.tables.region_jobs import RegionJobs
 from admin.triggers.targets import destinations
 from admin.triggers.targets.kafka import Producer
-from datamodel.catalog.backups.rows import RestoreRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.triggers.rows import TriggerState
+from catalog.backups.rows import RestoreRow
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.global_tables.locked_replicas import lock_in
+from catalog.global_tables.waiting import waiting_reason
+from catalog.triggers.rows import TriggerState
 from proto import admin_pb2
 from proto.admin_pb2 import RegionsRequest
 from runtime.cluster.item_versions import NotReadable, VersionReader

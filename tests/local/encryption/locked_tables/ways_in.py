@@ -13,12 +13,12 @@ from typing import Any
 import grpc
 import pytest
 
-from datamodel.dax.cbor import encode
 from proto.wire.translate import from_members
 from quorate import dynamodb_pb2 as messages
 from quorate.client import Client
 from quorate.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.errors import ValidationException
+from services.dax.wire.cbor import encode
 from tests.cluster.harness import wait_until
 from tests.local.console import calls as console
 from tests.support import vectors

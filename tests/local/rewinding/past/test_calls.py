@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from admin.control.backups.past import service
+from catalog.backups.rows import ArchiveRow, row_name
 from cli.backups.past import PastUnreadable
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from runtime.archive import overlay, versions
 from runtime.objects.store import StoreUnavailable
 from runtime.process import waiting

@@ -13,7 +13,7 @@ import storagenode.replicas.replica
 import storagenode.serving.requests
 import storagenode.serving.splitting
 from admin.control.nodes import NodeRefused, NodeUnreachable, fetch_statuses
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.feed_messages import BACKFILL_DONE, FeedBatch
 from proto.wire.messages import Get
 from storagenode.node import Node

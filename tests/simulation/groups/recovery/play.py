@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from admin.control.splits.split_jobs import leave_split
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from runtime.cluster.catalog import CatalogUnavailable
 from storagenode.groups import restarts
 from tests.simulation.archives.store import SimStore

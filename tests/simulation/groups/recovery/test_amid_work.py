@@ -10,8 +10,8 @@ import pytest
 from admin.control.moves.mover import Moves
 from admin.control.nodes import StorageNodes
 from admin.control.splits.split_jobs import leave_split
+from catalog.rows import GIVEN_UP_DISKS
 from cli.recovery.survey import CannotRecover, Disks
-from datamodel.catalog.rows import GIVEN_UP_DISKS
 from datamodel.items.items import decode_item
 from datamodel.items.stored_items import open_record, record_timestamp
 from proto.control_pb2_grpc import StorageControlStub

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from admin.control.backups import cuts
-from datamodel.catalog.backups.rows import RestoreRow
+from catalog.backups.rows import RestoreRow
 from datamodel.items.key_encoding import index_of_key
 from storagenode.engines.engine import data_range
 from storagenode.engines.memory_engine import MemoryEngine

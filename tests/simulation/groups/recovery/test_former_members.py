@@ -5,7 +5,7 @@ import pytest
 from admin.control.moves.mover import Moves
 from admin.control.moves.replica_jobs import leave_job
 from admin.control.placing.lost_disks import LostReplica
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from tests.simulation.clusters.copies import contents, create, put
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.groups.recovery.scenes import await_whole, view_of

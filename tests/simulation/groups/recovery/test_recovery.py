@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from admin.control.recovery.jobs import recovery_job
-from datamodel.catalog.global_tables import watching
+from catalog.global_tables import watching
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import Write, Written
 from runtime.cluster.catalog import insert

@@ -7,7 +7,7 @@ import random
 from itertools import permutations
 from typing import NamedTuple
 
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.replication_pb2 import DESCRIPTOR
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import images_of

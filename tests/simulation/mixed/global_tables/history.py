@@ -8,9 +8,9 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.rows import CATALOG_GROUP, table_key
-from datamodel.catalog.stored_rows import parse_row
+from catalog.regions import region_number
+from catalog.rows import CATALOG_GROUP, table_key
+from catalog.stored_rows import parse_row
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION

@@ -7,8 +7,8 @@ Each change of a table's row is held to the requests and commands that were sent
 import math
 from typing import Any, NamedTuple
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.repairs import epoch_of
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import epoch_of
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.mixed.global_tables.history import Table, name_of
 

@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 from admin.control.regions import horizon, verdicts
 from admin.control.tables import region_jobs
-from datamodel.catalog.global_tables import next_steps
-from datamodel.catalog.global_tables.members import Event
-from datamodel.catalog.global_tables.next_steps import Action
+from catalog.global_tables import next_steps
+from catalog.global_tables.members import Event
+from catalog.global_tables.next_steps import Action
 from proto.wire.region_messages import Repairs, Sending
 from router.regions import exchanges
 from runtime.archive.dating import Dating

@@ -6,8 +6,8 @@ manual asks for, and the regions must come to rest without a scheduled repair.
 
 from itertools import permutations
 
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.rows import REGIONS
+from catalog.global_tables.members import State, members_of
+from catalog.rows import REGIONS
 from datamodel.items.items import decode_item
 from runtime.cluster.copies import stands_apart
 from tests.simulation.campaigns.effects import took_effect

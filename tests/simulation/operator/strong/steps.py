@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 
-from datamodel.catalog.cluster_backups.omissions import NOT_READY
+from catalog.cluster_backups.omissions import NOT_READY
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.simulation.groups.recovery.losses import Losses

@@ -1,6 +1,6 @@
 """One run in which stamps come to lie in the future. A restore has all acknowledged writes, or is refused."""
 
-from datamodel.catalog.backups.times import SPOILED
+from catalog.backups.times import SPOILED
 from tests.simulation.scenes.clocks.site import shop
 
 HOUR_S = 3600

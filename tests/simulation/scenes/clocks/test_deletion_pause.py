@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.rows import ClusterBackupRow
 from runtime.clocks import long_gaps
 from runtime.clocks.cluster_clock import POLL_S
 from runtime.settings.general import CLOCK_JUMP_MAX

@@ -2,7 +2,7 @@
 
 import pytest
 
-from datamodel.catalog.backups.times import SPOILED
+from catalog.backups.times import SPOILED
 from tests.simulation.clusters.clocks import YEAR_S
 from tests.simulation.scenes.clocks.site import TABLE, shop
 from tests.simulation.scenes.clocks.stamps import simulate, spoil_one_partition

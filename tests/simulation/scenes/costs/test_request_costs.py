@@ -20,7 +20,17 @@ from tests.simulation.clusters import processes
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.counters import Counters, place
 
-PACKAGES = {"datamodel", "proto", "pysyncobj", "raft", "router", "runtime", "storagenode"}
+PACKAGES = {
+    "catalog",
+    "datamodel",
+    "proto",
+    "pysyncobj",
+    "raft",
+    "router",
+    "runtime",
+    "services",
+    "storagenode",
+}
 EVENTS = {
     TcpLink.send.__code__: "messages",
     TcpLink.send_now.__code__: "messages",

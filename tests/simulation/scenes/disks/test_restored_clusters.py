@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from admin.control.lease import LEASE_S
-from datamodel.catalog.rows import CATALOG_GROUP
+from catalog.rows import CATALOG_GROUP
 from proto.wire.messages import Unavailable
 from runtime.access.secret_cipher import MasterKey
 from runtime.cluster import continuity

@@ -7,9 +7,9 @@ from statistics import median
 
 import pytest
 
+from catalog.rows import CATALOG_GROUP
 from cli.operating.status import render_status
 from cli.operating.wholeness import lacking
-from datamodel.catalog.rows import CATALOG_GROUP
 from storagenode.health import judgement
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.scenes.sites import UNEQUAL

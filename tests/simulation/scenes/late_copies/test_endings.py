@@ -12,11 +12,11 @@ from admin.control.nodes import NodeUnreachable, StorageNodes
 from admin.control.tables import partitions
 from admin.control.tables.endings import Endings
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.job_kinds import DELETE_TABLE
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.catalog.stretch import Quarantine
+from catalog.backups.rows import BackupRow
+from catalog.global_tables.waiting import waiting_reason
+from catalog.job_kinds import DELETE_TABLE
+from catalog.kms.rows import KmsKey
+from catalog.stretch import Quarantine
 from datamodel.items.key_encoding import table_id_of
 from proto.wire.messages import WrongPartition
 from proto.wire.transaction_messages import COMMIT, DECIDE

@@ -5,8 +5,8 @@ from unittest import mock
 import pytest
 
 from admin.control.splits.split_jobs import leave_split
-from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.rows import CATALOG_GROUP
+from catalog.tables.system_tables import TOKENS_TABLE
 from proto.wire.messages import Unavailable
 from proto.wire.transaction_messages import COMMIT
 from router.routing.joint_routes import JointRoutes

@@ -11,8 +11,8 @@ from unittest import mock
 from admin.control.splits.split_jobs import leave_split
 from admin.control.strong_tables import conversion
 from admin.control.strong_tables.conversion import copier, handover, sides
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
-from datamodel.catalog.rows import JobRow
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
+from catalog.rows import JobRow
 from datamodel.items.key_encoding import hash_share
 from runtime.cluster.catalog import CatalogClient
 from tests.simulation.clusters.clients import definition

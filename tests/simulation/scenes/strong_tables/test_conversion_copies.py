@@ -6,7 +6,7 @@ from admin.control.strong_tables.conversion import handover, retiring
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.progress import stored_progress
 from admin.control.strong_tables.conversion.sides import Side
-from datamodel.catalog.job_kinds import Step
+from catalog.job_kinds import Step
 from storagenode.workers.conversions import reports
 from tests.simulation.scenes.strong_tables.conversions import (
     TABLE,

@@ -10,9 +10,9 @@ import pytest
 from admin.control import lease
 from admin.control.strong_tables.conversion import handover
 from admin.control.strong_tables.conversion.sides import Side
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.strong_tables.replacing import with_region_replaced
+from catalog.global_tables.waiting import waiting_reason
+from catalog.job_kinds import Step
+from catalog.strong_tables.replacing import with_region_replaced
 from proto.wire.messages import Refused, Write
 from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown, update
 from tests.simulation.scenes.strong_tables.conversions import (

@@ -8,8 +8,8 @@ from admin.control.moves.drain_orders import OrderRefused
 from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.strong_tables import replacing
 from admin.control.strong_tables.replacing import replace_region
+from catalog.backups.rows import BackupRow
 from cli.operating.status import render_status
-from datamodel.catalog.backups.rows import BackupRow
 from proto import admin_pb2
 from runtime.objects.memory import MemoryStore
 from tests.simulation.clusters.clients import definition, item_of, key_of

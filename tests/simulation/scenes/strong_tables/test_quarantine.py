@@ -5,8 +5,8 @@ from contextlib import contextmanager
 import pytest
 
 from admin.control.strong_tables.founding import StretchFounding
-from datamodel.catalog.strong_tables.regions import HAS_STRETCH
-from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from catalog.strong_tables.regions import HAS_STRETCH
+from catalog.tables.system_tables import TOKENS_TABLE
 from tests.simulation.clusters.clients import definition
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.operator.strong.play import PATCHES

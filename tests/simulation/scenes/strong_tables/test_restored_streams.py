@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from datamodel.catalog.backups.rows import ArchiveRow
-from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
+from catalog.backups.rows import ArchiveRow
+from catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from runtime.cluster.catalog import insert
 from runtime.objects.memory import MemoryStore
 from tests.simulation.operator.strong.clusters import Operated

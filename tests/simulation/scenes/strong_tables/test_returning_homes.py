@@ -2,7 +2,7 @@
 
 import dataclasses
 
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
+from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
 from runtime.cluster.catalog import update
 from tests.simulation.clusters.clients import definition, item_of
 from tests.simulation.clusters.walks import TABLE

@@ -7,7 +7,7 @@ from unittest import mock
 from admin.control.jobs import NotYet
 from admin.control.strong_tables.conversion import handover
 from admin.control.strong_tables.conversion.sides import Side
-from datamodel.catalog.global_tables.waiting import waiting_reason
+from catalog.global_tables.waiting import waiting_reason
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, Layout, three_regions

@@ -5,8 +5,8 @@ from itertools import count
 
 from admin.control.splits.split_jobs import leave_split
 from admin.triggers.context import all_triggers
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
+from catalog.tables.table_descriptions import TableDescription
+from catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from runtime.cluster.catalog import insert
 from tests.simulation.patching import mutated
 from tests.simulation.strong.faults import Staleness

@@ -4,9 +4,9 @@ import argparse
 
 import pytest
 
+from catalog.access_rows import AuthMode
 from cli import main as cli
 from cli.connecting.connection import find_key
-from datamodel.catalog.access_rows import AuthMode
 from runtime.access.auth_mode import choose_mode
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.access import access_of, check_access

@@ -8,8 +8,8 @@ from msgspec import structs
 
 from admin.control.access.key_reset import reset_root_key
 from admin.control.access.rotation import DATA_KEYS_MAX, REENCRYPTIONS_MAX, RotationRefused
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey
+from catalog.access_rows import AuthMode
+from catalog.identities.rows import ROOT_ID, AccessKey
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked
 from runtime.cluster.catalog import WriteConflict, update
 from runtime.process.key_files import BadKey, KeyPair

@@ -20,10 +20,9 @@ from admin.control.access.keeper import AccessKeeper
 from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import INTERVAL_S, RETIRE_AFTER_S, Rotation
-from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, Founding, secret_context
-from datamodel.catalog.kms.rows import KmsKey
-from datamodel.services.kms.errors import DependencyTimeout, KeyUnavailable
+from catalog.access_rows import AuthMode
+from catalog.identities.rows import ROOT_ID, AccessKey, Founding, secret_context
+from catalog.kms.rows import KmsKey
 from proto.wire.messages import OutcomeUnknown, Unavailable, Write, Written
 from router.services.kms.service import HANDLERS
 from runtime.access.auth_mode import AuthModeFollower
@@ -34,6 +33,7 @@ from runtime.access.secret_cipher import DecryptionError, KeyringLocked, MasterK
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict
 from runtime.cluster.catalog_view import CatalogView
 from runtime.process.key_files import new_access_key
+from services.kms.errors import DependencyTimeout, KeyUnavailable
 from tests.unit.catalog_fakes import FakeCluster
 
 TIMEOUT_S = 2000

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
-from datamodel.catalog.backups.rows import ArchiveRow
+from catalog.backups.rows import ArchiveRow
 
 
 def test_no_round_follows_one_after_which_the_windows_are_swept():

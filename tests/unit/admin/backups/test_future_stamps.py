@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from admin.control.backups.future_stamps import spoiled_after_round
-from datamodel.catalog.backups.rows import ArchiveRow, Span, Window
-from datamodel.catalog.backups.times import AHEAD_US_MAX
+from catalog.backups.rows import ArchiveRow, Span, Window
+from catalog.backups.times import AHEAD_US_MAX
 from proto.wire.archive_messages import Archived, ArchiveReport
 from runtime.archive.formats import SegmentName
 from runtime.objects.memory import MemoryStore

@@ -1,7 +1,7 @@
 """Which records of ended jobs are removed."""
 
 from admin.control.backups.old_records import _over
-from datamodel.catalog.backups.imports import ImportRow
+from catalog.backups.imports import ImportRow
 
 
 def test_the_oldest_ended_records_go_when_all_take_too_many_bytes():

@@ -6,7 +6,7 @@ import gzip
 import pytest
 
 from admin.control.backups.sources import Survey, read_batches, survey
-from datamodel.catalog.backups.positions import Position
+from catalog.backups.positions import Position
 from datamodel.files.records import Layout
 from runtime.objects.memory import MemoryStore
 from runtime.objects.store import ObjectChanged, StoreUnavailable

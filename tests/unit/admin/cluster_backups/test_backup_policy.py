@@ -7,16 +7,12 @@ import pytest
 
 from admin.control.cluster_backups.subjects import subject_key
 from admin.control.cluster_backups.verification_schedule import due_subjects
-from datamodel.catalog.backups.descriptions import check_can_delete_backup
-from datamodel.catalog.backups.rows import STUCK_MS, BackupRow
-from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY, TABLE, Omission
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.schedule import (
-    RETRY_MS,
-    BackupPolicy,
-    ScheduledBackup,
-)
+from catalog.backups.descriptions import check_can_delete_backup
+from catalog.backups.rows import STUCK_MS, BackupRow
+from catalog.backups.verifications import VerificationRow
+from catalog.cluster_backups.omissions import DELETED, NOT_READY, TABLE, Omission
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.schedule import RETRY_MS, BackupPolicy, ScheduledBackup
 from datamodel.errors import BackupInUseError
 from datamodel.stored_times import AHEAD_MS_MAX
 

@@ -16,18 +16,13 @@ from admin.control.cluster_backups.choice import (
     salvage,
 )
 from admin.control.cluster_backups.context import Refused
+from catalog.backups.rows import ArchiveRow, BackupRow, Window
+from catalog.cluster_backups.omissions import OMISSIONS_KEPT, TABLE, Omission, kept
+from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_backups.settings import SavedPolicy, moved_policy
+from catalog.json_rows import table_text
+from catalog.tables.table_requests import new_table
 from datamodel.api.requests.tables import CreateTableInput
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Window
-from datamodel.catalog.cluster_backups.omissions import (
-    OMISSIONS_KEPT,
-    TABLE,
-    Omission,
-    kept,
-)
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.settings import SavedPolicy, moved_policy
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.tables.table_requests import new_table
 from datamodel.policies.documents import PolicyKind, parse_policy
 from datamodel.policies.moving import UnmovablePolicy
 from proto import admin_pb2

@@ -16,7 +16,7 @@ from admin.control.tables.heat_frames import (
     position_of,
 )
 from admin.control.tables.key_shares import KeyShares
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import encode_key, partition_bounds
 from tests.unit.admin.test_cluster_status import TABLE
 

@@ -13,7 +13,7 @@ from admin.control.console.address import own_address
 from admin.control.console.overview import overview_of
 from admin.control.console.survey import Surveyor, survey_of
 from admin.control.node_reports import KnownReplicas
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
 from proto.admin_pb2 import ReplicaVerdict
 from runtime.cluster.catalog_view import CatalogView

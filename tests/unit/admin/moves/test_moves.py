@@ -14,7 +14,7 @@ from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs
 from admin.control.placing.drains import order_for
 from admin.control.placing.lost_disks import is_gone
-from datamodel.catalog.rows import NodeRow, PartitionRow, ReplicaRow, partition_key
+from catalog.rows import NodeRow, PartitionRow, ReplicaRow, partition_key
 from datamodel.items.key_encoding import partition_bounds
 from proto import control_pb2
 from raft.membership import voters_of

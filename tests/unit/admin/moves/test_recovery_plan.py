@@ -8,25 +8,19 @@ import pytest
 from admin.control.moves import replica_jobs
 from admin.control.placing import split_state
 from admin.control.placing.lost_disks import LostReplica
+from catalog.access_rows import KeyringRow
+from catalog.rows import CATALOG_RANGE, NEXT_GROUP_ID, PartitionRow, ReplicaRow, SettingRow
+from catalog.stored_rows import row_item
+from catalog.stretch import Quarantine
+from catalog.strong_tables.regions import stretch_setting
+from catalog.tables.system_tables import TRIGGERS_TABLE, history_table
+from catalog.triggers.rows import DestinationRow
 from cli.main import main
 from cli.recovery.catalog_repair import catalog_writes
 from cli.recovery.plan import plan_recovery
 from cli.recovery.quarantine import OtherClusters, check_waived
 from cli.recovery.survey import CannotRecover, Survey
 from cli.recovery.wording import describe, describe_quarantines
-from datamodel.catalog.access_rows import KeyringRow
-from datamodel.catalog.rows import (
-    CATALOG_RANGE,
-    NEXT_GROUP_ID,
-    PartitionRow,
-    ReplicaRow,
-    SettingRow,
-)
-from datamodel.catalog.stored_rows import row_item
-from datamodel.catalog.stretch import Quarantine
-from datamodel.catalog.strong_tables.regions import stretch_setting
-from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE, history_table
-from datamodel.catalog.triggers.rows import DestinationRow
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import encode_key, partition_bounds, table_range
 from proto import control_pb2

@@ -12,15 +12,8 @@ from admin.control.moves.replica_jobs import LEVEL_ENTRIES, ReplicaJobs, job_id,
 from admin.control.placing.drains import DRAIN, order_for, with_order
 from admin.control.placing.lost_disks import LostReplica, choose_target, is_superseded
 from admin.control.placing.placement import Candidate
-from datamodel.catalog.rows import (
-    DRAINED_NODES,
-    NodeRow,
-    PartitionRow,
-    ReplicaRow,
-    SettingRow,
-    partition_key,
-)
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from catalog.rows import DRAINED_NODES, NodeRow, PartitionRow, ReplicaRow, SettingRow, partition_key
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, table_range
 from proto import control_pb2
 from raft.membership import voters_of

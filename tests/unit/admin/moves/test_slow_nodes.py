@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from admin.control.nodes import StorageNodes, fetch_statuses
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from proto import control_pb2
 from tests.unit.admin.access.world import in_virtual_time
 

@@ -14,9 +14,9 @@ from admin.control.placing.lost_disks import LostReplica
 from admin.control.placing.votes import why_not_promote, why_not_spread
 from admin.control.status.placement_notes import lone_region_notes, zone_notes
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.job_kinds import Step
-from datamodel.catalog.rows import JobRow, NodeRow, ReplicaRow
-from datamodel.catalog.strong_tables.regions import stretch_setting
+from catalog.job_kinds import Step
+from catalog.rows import JobRow, NodeRow, ReplicaRow
+from catalog.strong_tables.regions import stretch_setting
 from proto import admin_pb2
 from tests.unit.admin.fakes import catalog_replicas
 from tests.unit.admin.harness import CREATE

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from admin.control.regions.horizon import MARGIN_US, advanced
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us, with_horizon
-from datamodel.catalog.regions import Replication, TableReplica
+from catalog.global_tables.members import Member, State, with_member
+from catalog.global_tables.repairs import epoch_of, horizon_us, with_horizon
+from catalog.regions import Replication, TableReplica
 from proto.replication_pb2 import Proof
 from tests.unit.admin.harness import TABLE
 

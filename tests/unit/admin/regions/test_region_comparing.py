@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from admin.control.regions.comparing import TIMEOUT_S, Difference, compare
+from catalog.regions import region_number
+from catalog.rows import PartitionRow
 from cli.regions.running import comparison_lines
-from datamodel.catalog.regions import region_number
-from datamodel.catalog.rows import PartitionRow
 from datamodel.items.key_encoding import partition_bounds
 from proto import admin_pb2
 from proto.wire.messages import PUT, Action, Stats, StatsReply

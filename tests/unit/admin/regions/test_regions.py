@@ -12,10 +12,10 @@ from admin.admin_api import AdminApi, AdminServer
 from admin.control.peers import Peers
 from admin.control.regions.known import RegionReconciler, merged
 from admin.control.regions.survey import ReplicaSurvey
+from catalog.global_tables.members import State
+from catalog.global_tables.waiting import waiting_reason
+from catalog.rows import REGIONS, SettingRow, setting_key
 from cli import main as cli
-from datamodel.catalog.global_tables.members import State
-from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
 from proto import replication_pb2_grpc
 from proto.replication_pb2 import IdentifyRequest, IdentifyResponse
 from runtime.process import channels

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.global_tables.repairs import with_repair_requested
-from datamodel.catalog.global_tables.restarts import COMPARED, has_restarted, silence_cause
-from datamodel.catalog.global_tables.watching import (
+from catalog.global_tables.members import Member, State, with_member
+from catalog.global_tables.repairs import with_repair_requested
+from catalog.global_tables.restarts import COMPARED, has_restarted, silence_cause
+from catalog.global_tables.watching import (
     OLDER,
     TAKEN_OVER,
     WATCH,
@@ -17,8 +17,8 @@ from datamodel.catalog.global_tables.watching import (
     next_row,
     why_refused,
 )
-from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import NodeRow, SettingRow
+from catalog.regions import Replication
+from catalog.rows import NodeRow, SettingRow
 from runtime.cluster.copies import copy_id, stands_apart
 from tests.unit.admin.harness import TABLE
 

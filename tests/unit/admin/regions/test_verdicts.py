@@ -6,10 +6,10 @@ import pytest
 
 from admin.control.regions.verdicts import judge
 from admin.control.regions.wording import show_proof, show_state
+from catalog.global_tables.members import Member, State, with_member
+from catalog.regions import Replication, SharedSetting, TableReplica
 from cli.operating.status import REPLICAS_SHOWN_MAX, render_status, render_verdicts
 from cli.regions.running import region_line
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.regions import Replication, SharedSetting, TableReplica
 from proto import admin_pb2
 from proto.replication_pb2 import Proof
 from proto.wire.region_messages import BEHIND_MS

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from admin.control.regions.watermarks import MARGIN_US, watermark_of
-from datamodel.catalog.global_tables.members import State
-from datamodel.catalog.global_tables.watching import WATCH
-from datamodel.catalog.regions import SharedSetting
-from datamodel.catalog.rows import SettingRow
+from catalog.global_tables.members import State
+from catalog.global_tables.watching import WATCH
+from catalog.regions import SharedSetting
+from catalog.rows import SettingRow
 from proto.wire.archive_messages import Watermark
 from tests.unit.admin.regions.test_verdicts import NOW_US, Regions
 

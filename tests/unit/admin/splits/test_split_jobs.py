@@ -21,12 +21,10 @@ from admin.control.placing.split_state import (
     with_refusal,
 )
 from admin.control.splits.split_jobs import SPLITS_MAX, SPLITS_PER_NODE, leave_split
-from datamodel.catalog.job_kinds import (
-    Step,
-)
-from datamodel.catalog.rows import REFUSED_SPLITS, PartitionRow, job_key
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.tables.table_descriptions import StreamSetting
+from catalog.job_kinds import Step
+from catalog.rows import REFUSED_SPLITS, PartitionRow, job_key
+from catalog.stored_rows import row_key
+from catalog.tables.table_descriptions import StreamSetting
 from proto import control_pb2
 from proto.wire.messages import Write
 from runtime.cluster.catalog import remove

@@ -6,7 +6,7 @@ from prometheus_client import CollectorRegistry
 
 from admin.control.splits.choice import HOT_POLLS, SplitLimits
 from admin.control.splits.splitter import FEW_ITEMS, Splits
-from datamodel.catalog.rows import REFUSED_SPLITS
+from catalog.rows import REFUSED_SPLITS
 from datamodel.items.key_encoding import partition_bounds
 from tests.unit.admin.harness import TABLE, index, run
 

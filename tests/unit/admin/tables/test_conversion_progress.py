@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from admin.control.strong_tables.conversion.progress import Progress, followed, stored_progress
-from datamodel.catalog.job_kinds import MAKE_STRONG
+from catalog.job_kinds import MAKE_STRONG
 from proto.wire.copy_messages import CopyReport, round_batch
 from proto.wire.places import Child
 

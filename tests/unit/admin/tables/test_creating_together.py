@@ -9,7 +9,7 @@ import pytest
 
 from admin.control.splits.split_jobs import leave_split
 from admin.control.tables.group_numbers import write_with_groups
-from datamodel.catalog.rows import NEXT_GROUP_ID, NodeRow, SettingRow, setting_key
+from catalog.rows import NEXT_GROUP_ID, NodeRow, SettingRow, setting_key
 from proto.wire.messages import Write
 from runtime.cluster.catalog import WriteConflict, insert, unchanged
 from tests.unit.admin.harness import CREATE, TABLE, run

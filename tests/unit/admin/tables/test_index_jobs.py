@@ -7,9 +7,9 @@ import pytest
 
 from admin.control.tables.partitions import ROWS_PER_WRITE
 from admin.control.tables.table_jobs import index_partitions
-from datamodel.catalog.jobs import new_stream
-from datamodel.catalog.rows import JobRow, job_key
-from datamodel.catalog.tables.table_descriptions import StreamSetting, TimeToLive
+from catalog.jobs import new_stream
+from catalog.rows import JobRow, job_key
+from catalog.tables.table_descriptions import StreamSetting, TimeToLive
 from datamodel.items.key_encoding import table_range
 from proto.wire.feed_messages import BACKFILL_DONE
 from proto.wire.messages import Stats, Write

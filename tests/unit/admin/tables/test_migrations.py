@@ -7,14 +7,14 @@ import pytest
 
 from admin.control.jobs import NotYet
 from admin.control.tables.migrations import MigrationReconciler
-from datamodel.catalog.global_tables.members import State, members_of
-from datamodel.catalog.global_tables.watching import WATCHED, Watched, next_row
-from datamodel.catalog.job_kinds import DISASSOCIATE, Step
-from datamodel.catalog.json_rows import table_text
-from datamodel.catalog.migrations.m1_members import adopted
-from datamodel.catalog.migrations.m4_peers import may_exchange
-from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import REGIONS, NodeRow, SettingRow
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.watching import WATCHED, Watched, next_row
+from catalog.job_kinds import DISASSOCIATE, Step
+from catalog.json_rows import table_text
+from catalog.migrations.m1_members import adopted
+from catalog.migrations.m4_peers import may_exchange
+from catalog.regions import Replication, TableReplica
+from catalog.rows import REGIONS, NodeRow, SettingRow
 from runtime.cluster.catalog_view import CatalogView
 from tests.unit.admin.harness import TABLE, run
 

@@ -9,17 +9,17 @@ import pytest
 from admin.control.regions.known import RegionReconciler, remove_region
 from admin.control.status.cluster_status import job_progress
 from admin.control.tables.region_jobs import PATIENCE_S, QUIET_WAIT_S
+from catalog.global_tables.disassociation import with_protection
+from catalog.global_tables.ended_replicas import recorded_members
+from catalog.global_tables.members import State
+from catalog.global_tables.membership import own_member
+from catalog.global_tables.repairs import epoch_of, with_repair_requested
+from catalog.job_kinds import DISASSOCIATE
+from catalog.regions import Replication, TableReplica
+from catalog.rows import REGIONS, SettingRow, TableRow, setting_key
+from catalog.stored_rows import parse_row, row_item
+from catalog.tables.table_descriptions import StreamSetting
 from cli.local.local_regions import region_arguments
-from datamodel.catalog.global_tables.disassociation import with_protection
-from datamodel.catalog.global_tables.ended_replicas import recorded_members
-from datamodel.catalog.global_tables.members import State
-from datamodel.catalog.global_tables.membership import own_member
-from datamodel.catalog.global_tables.repairs import epoch_of, with_repair_requested
-from datamodel.catalog.job_kinds import DISASSOCIATE
-from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import REGIONS, SettingRow, TableRow, setting_key
-from datamodel.catalog.stored_rows import parse_row, row_item
-from datamodel.catalog.tables.table_descriptions import StreamSetting
 from runtime.cluster.table_rules import table_rules
 from tests.unit.admin import harness
 from tests.unit.admin.harness import LABEL, TABLE, Region, global_table, is_settled, run

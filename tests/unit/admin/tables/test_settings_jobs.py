@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from datamodel.catalog.global_tables.members import State
-from datamodel.catalog.global_tables.shared_settings import aligned, merged, noted
-from datamodel.catalog.jobs import change_jobs
+from catalog.global_tables.members import State
+from catalog.global_tables.shared_settings import aligned, merged, noted
+from catalog.jobs import change_jobs
 from tests.unit.admin.harness import global_table, index, is_settled, run
 from tests.unit.admin.tables.test_region_jobs import FAR, SMALL, THERE, WHERE, shared
 

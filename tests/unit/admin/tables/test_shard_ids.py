@@ -1,8 +1,8 @@
 """When an upgraded cluster begins to give shards ids with a time."""
 
 from admin.control.tables.migrations import MigrationReconciler
-from datamodel.catalog.migrations.m5_shard_ids import LEAD_MS
-from datamodel.catalog.rows import NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
+from catalog.migrations.m5_shard_ids import LEAD_MS
+from catalog.rows import NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
 from runtime.streams.stream_ids import parse_shard_id, shard_id
 from tests.unit.admin.harness import run
 

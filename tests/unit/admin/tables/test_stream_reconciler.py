@@ -8,8 +8,8 @@ import pytest
 from admin.control.moves.repair import compare
 from admin.control.tables.partition_owners import PartitionOwners
 from admin.control.tables.stream_reconciler import StreamReconciler
-from datamodel.catalog.rows import NodeRow
-from datamodel.catalog.tables.table_descriptions import StreamSetting, TimeToLive
+from catalog.rows import NodeRow
+from catalog.tables.table_descriptions import StreamSetting, TimeToLive
 from proto.wire.messages import Write
 from runtime.cluster.catalog import WriteConflict
 from tests.unit.admin.harness import CREATE, LABEL, RETENTION_S, TABLE, index, is_settled, run

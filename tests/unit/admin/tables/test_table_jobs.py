@@ -9,7 +9,7 @@ import pytest
 from admin.control.moves.repair import REPLACEMENTS_MAX, compare
 from admin.control.tables.endings import LAST_VERSION
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.rows import (
+from catalog.rows import (
     NEXT_GROUP_ID,
     NodeRow,
     PartitionRow,

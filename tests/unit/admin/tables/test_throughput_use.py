@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import replace
 
 from admin.control.tables.throughput_use import ThroughputUseReconciler, table_uses, warmed
+from catalog.stored_rows import row_key
+from catalog.throughput.ledger import Usage
 from cli.operating.partitions import _render_uses
-from datamodel.catalog.stored_rows import row_key
-from datamodel.catalog.throughput.ledger import Usage
 from datamodel.items.global_indexes import GlobalIndex
 from proto.wire.throughput_messages import AskUse, UseReply
 from runtime.cluster.catalog import CatalogClient

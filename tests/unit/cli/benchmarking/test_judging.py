@@ -9,7 +9,7 @@ from cli.benchmarking.charges import charges_of, is_aws
 from cli.benchmarking.cluster_cpu import NotMeasured, Reading, usage_between
 from cli.benchmarking.tally import CAUSES_MAX, Histogram, Outcomes, Tally
 from cli.benchmarking.verdict import judge
-from datamodel.advice.prices import read_prices, shipped_text
+from services.advice.prices import read_prices, shipped_text
 from tests.unit.cli.benchmarking.plans import plan_of
 
 

@@ -15,7 +15,7 @@ from datamodel.api.operations import (
     Service,
 )
 from datamodel.api.shapes import OPERATIONS, REQUEST_TYPES, decode_request
-from datamodel.services.scaling.requests import REQUEST_TYPES as SCALING_REQUEST_TYPES
+from services.scaling.requests import REQUEST_TYPES as SCALING_REQUEST_TYPES
 
 KEY = {"pk": {"S": "a"}}
 A, B = {"TableName": "first", "Key": KEY}, {"TableName": "second", "Key": KEY}

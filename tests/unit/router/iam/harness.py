@@ -11,8 +11,8 @@ import botocore.session
 from botocore.parsers import create_parser
 from botocore.serialize import create_serializer
 
+from catalog.access_rows import AuthMode
 from datamodel.api.identity_requests import IAM
-from datamodel.catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from router.context import RequestContext
 from router.services.iam.service import Iam

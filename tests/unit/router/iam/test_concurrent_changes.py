@@ -6,14 +6,7 @@ from random import Random
 
 import pytest
 
-from datamodel.catalog.identities.rows import (
-    AccessKey,
-    Group,
-    ManagedPolicy,
-    Revision,
-    Role,
-    User,
-)
+from catalog.identities.rows import AccessKey, Group, ManagedPolicy, Revision, Role, User
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.messages import OutcomeUnknown, Write
 from runtime.access.identities import CHANGES_REMEMBERED

@@ -4,10 +4,10 @@ from functools import partial
 
 import pytest
 
-from datamodel.catalog.identities import console_sessions
-from datamodel.catalog.identities.console_sessions import SESSION_S_MAX, console_session, sign_out
-from datamodel.catalog.identities.rows import SignOuts
-from datamodel.catalog.stored_rows import stand_in_for
+from catalog.identities import console_sessions
+from catalog.identities.console_sessions import SESSION_S_MAX, console_session, sign_out
+from catalog.identities.rows import SignOuts
+from catalog.stored_rows import stand_in_for
 from datamodel.errors import ExpiredTokenError, UnrecognizedClientError
 from tests.unit.router.iam.harness import NOW
 

@@ -6,17 +6,9 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from datamodel.catalog.identities.permissions import trust_policy_of
-from datamodel.catalog.identities.rows import (
-    ROOT_ID,
-    AccessKey,
-    Group,
-    KeyUse,
-    ManagedPolicy,
-    Role,
-    User,
-)
-from datamodel.catalog.rows import SettingRow
+from catalog.identities.permissions import trust_policy_of
+from catalog.identities.rows import ROOT_ID, AccessKey, Group, KeyUse, ManagedPolicy, Role, User
+from catalog.rows import SettingRow
 from datamodel.errors import ServiceUnavailableError, UnrecognizedClientError
 from datamodel.policies.evaluation import evaluate
 from proto.wire.feed_messages import ReadFeed

@@ -6,13 +6,11 @@ from xml.etree import ElementTree
 
 import pytest
 
+from catalog.identities import rules
+from catalog.identities.built_in_policies import built_in_policies
+from catalog.identities.permissions import trust_policy_of
+from catalog.identities.rows import Role
 from datamodel.api.generate import input_model_texts
-from datamodel.catalog.identities import rules
-from datamodel.catalog.identities.built_in_policies import built_in_policies
-from datamodel.catalog.identities.permissions import trust_policy_of
-from datamodel.catalog.identities.rows import (
-    Role,
-)
 from datamodel.policies.documents import PolicyKind, parse_policy, policy_size
 from datamodel.policies.evaluation import evaluate
 from tests.unit.router.iam.harness import (

@@ -7,8 +7,8 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from datamodel.catalog.identities.directory import Directory
-from datamodel.catalog.identities.rows import OidcProvider
+from catalog.identities.directory import Directory
+from catalog.identities.rows import OidcProvider
 from router.services.sts.errors import InvalidIdentityToken
 from router.services.sts.web_tokens import ALGORITHMS, WebToken
 

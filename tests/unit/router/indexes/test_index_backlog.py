@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED
+from catalog.throughput.refusals import INDEX_WRITES_EXCEEDED
 from proto.wire.messages import Refused, Write
 from proto.wire.transaction_messages import DECIDE, PREPARE, TRY
 from tests.conformance.runner import Surroundings, run_case

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.stretch import Member, StrongTable
+from catalog.stretch import Member, StrongTable
 from datamodel.errors import AccessDeniedError
 from proto.wire.messages import Write, WrongPartition
 from router.routing import partition_map

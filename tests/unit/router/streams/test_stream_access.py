@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from datamodel.catalog.rows import stream_key
-from datamodel.catalog.stored_rows import row_key
+from catalog.rows import stream_key
+from catalog.stored_rows import row_key
 from datamodel.errors import ResourceNotFoundError, ServiceUnavailableError
 from router.context import RequestContext
 from router.streams.stream_access import find_shard, find_stream, stream_of

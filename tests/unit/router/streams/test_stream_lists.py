@@ -1,6 +1,6 @@
 """In which order streams are listed, and in which pages."""
 
-from datamodel.catalog.rows import StreamRow
+from catalog.rows import StreamRow
 from datamodel.items.key_encoding import KeySchema
 from tests.unit.router.table_operations_harness import Router, run
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from catalog.rows import StreamRow
 from datamodel.api.requests.streams import GetRecordsInput
-from datamodel.catalog.rows import StreamRow
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.feed_messages import FeedPage, FeedRecord
 from router.operations.streams import get_records

@@ -6,8 +6,8 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.catalog.rows import StreamRow
-from datamodel.catalog.stored_rows import parse_row, row_item
+from catalog.rows import StreamRow
+from catalog.stored_rows import parse_row, row_item
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import KeySchema
 from tests.unit.router.table_operations_harness import ARN, run

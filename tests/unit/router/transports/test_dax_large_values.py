@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from datamodel.dax import items
-from datamodel.dax.cbor import encode
 from datamodel.items.key_encoding import KeySchema
 from router.transports.dax.call import LARGE_BYTES, DaxCall, Table
 from router.transports.dax.writes import _action
+from services.dax.wire import items
+from services.dax.wire.cbor import encode
 
 
 @pytest.mark.parametrize(("count", "is_on_loop"), [(100, True), (LARGE_BYTES, False)])

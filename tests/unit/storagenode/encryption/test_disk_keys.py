@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from datamodel.catalog.kms.encryption_rows import TableKey
-from datamodel.catalog.tables.encryption import KeyName
+from catalog.kms.encryption_rows import TableKey
+from catalog.tables.encryption import KeyName
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import table_range
 from datamodel.items.stored_items import LockedRecord, pack_record

@@ -6,7 +6,7 @@ import random
 import msgspec
 import pytest
 
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
 from datamodel.items.stored_items import LockedRecord, open_record
 from proto.wire.feed_messages import BACKFILL_DONE, FeedBatch, TableRules

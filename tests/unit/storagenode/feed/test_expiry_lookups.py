@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.global_tables.repairs import with_horizon
-from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.stored_rows import row_item
-from datamodel.catalog.tables.table_descriptions import TimeToLive
+from catalog.global_tables.members import Member, State, with_member
+from catalog.global_tables.repairs import with_horizon
+from catalog.regions import Replication, TableReplica
+from catalog.stored_rows import row_item
+from catalog.tables.table_descriptions import TimeToLive
 from proto import replication_pb2
 from storagenode.workers.expiry import expirer, other_regions
 from tests.unit.admin.harness import TABLE

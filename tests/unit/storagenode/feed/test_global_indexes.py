@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from datamodel.catalog.rows import PartitionRow
+from catalog.rows import PartitionRow
 from datamodel.items.global_indexes import index_entry_key, index_range
 from datamodel.items.key_encoding import KeySchema, encode_key, table_range
 from datamodel.items.stored_items import open_record
@@ -248,7 +248,7 @@ class Catalog:
         self.sent = []
         self._id = 0
         row = PartitionRow(70, TABLE, START, END, 1, ())
-        from datamodel.catalog.stored_rows import row_key
+        from catalog.stored_rows import row_key
 
         self.view.apply(row_key(row), row)
 

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from datamodel.catalog.rows import NodeRow, PartitionRow, ReplicaRow
-from datamodel.catalog.stored_rows import row_key
+from catalog.rows import NodeRow, PartitionRow, ReplicaRow
+from catalog.stored_rows import row_key
 from datamodel.items.global_indexes import index_entry_key, item_key_of_index_entry
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import KeySchema, encode_key

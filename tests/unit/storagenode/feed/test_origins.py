@@ -2,7 +2,7 @@
 
 import pytest
 
-from datamodel.catalog.regions import region_number
+from catalog.regions import region_number
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, decode_key, encode_key
 from proto.wire.archive_messages import Watermark
 from proto.wire.feed_messages import GlobalIndexRule

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 from msgspec import msgpack, structs
 
-from datamodel.catalog.global_tables.members import Member, State
-from datamodel.catalog.global_tables.repairs import with_loss_accepted, with_old_items_admitted
-from datamodel.catalog.tables.encryption import Encryption
+from catalog.global_tables.members import Member, State
+from catalog.global_tables.repairs import with_loss_accepted, with_old_items_admitted
+from catalog.tables.encryption import Encryption
 from datamodel.items.local_indexes import LocalIndex
 from proto.replication_pb2 import PullRequest
 from proto.wire.messages import Get, Stats, Unavailable, Value, Write, Written, WrongPartition

@@ -10,9 +10,9 @@ import pytest
 from msgspec import structs
 from prometheus_client import CollectorRegistry
 
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.rows import REGIONS
+from catalog.global_tables.members import Member, State, with_member
+from catalog.regions import Replication, TableReplica
+from catalog.rows import REGIONS
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
 from proto.replication_pb2 import ApplyResponse
 from proto.wire.messages import DELETE, PUT, Action, Written

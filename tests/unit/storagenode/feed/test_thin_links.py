@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
-from datamodel.catalog.global_tables.members import Member, State, with_member
-from datamodel.catalog.regions import Replication, TableReplica
+from catalog.global_tables.members import Member, State, with_member
+from catalog.regions import Replication, TableReplica
 from proto.replication_pb2 import ApplyResponse
 from proto.wire.feed_messages import TableRules
 from proto.wire.region_messages import COPY_DONE, RegionRule, SentTo

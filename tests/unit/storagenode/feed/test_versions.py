@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from datamodel.catalog.regions import region_number
+from catalog.regions import region_number
 from datamodel.items.key_encoding import KeySchema, encode_key, table_range
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from proto.wire.feed_messages import CAUSE_REGION, StreamRule, TableRules

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from datamodel.catalog.rows import NodeRow
+from catalog.rows import NodeRow
 from storagenode.attention.changes import Changes
 from storagenode.joining import moved_peers
 from storagenode.joining.moved_peers import look_for_peers

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from datamodel.catalog.rows import NodeRow, node_key
+from catalog.rows import NodeRow, node_key
 from runtime.cluster.catalog_view import CatalogView
 from storagenode.joining.registration import register
 from tests.unit.catalog_fakes import FakeCluster

@@ -1,0 +1,1 @@
+"""The rows of CloudWatch's alarms. `services.alarms` has the rules that change them."""

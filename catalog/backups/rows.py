@@ -1,0 +1,211 @@
+"""Rows of the catalog about archives, backups and restores. They are stored as JSON (`json_rows`).
+
+Times that end in `_ms` are Unix milliseconds of a wall clock. Those that end in `_us` are microseconds of the
+partitions' hybrid logical clocks, which order changes.
+"""
+
+from dataclasses import dataclass
+from typing import Final, Literal, TypeAlias
+
+from catalog.json_rows import json_row_kind
+
+SCHEDULED_PREFIX: Final = "scheduled-"
+"""Begins the names of scheduled cluster backups, and of their parts."""
+
+BackupType: TypeAlias = Literal["USER", "SYSTEM"]
+BackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "DELETED"]
+RestoreStatus: TypeAlias = Literal["IN_PROGRESS", "COMPLETED", "FAILED"]
+
+STUCK_MS: Final = 600_000
+"""The age from which an unfinished backup, or a table being filled, can be deleted: the store may be gone."""
+RECOVERY_DAYS_MAX: Final = 35
+"""The longest recovery period, which is the default too, and the life of a system backup."""
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """A time in which a table was archived without a gap.
+
+    Attributes:
+        folder: The folder of its objects in the store.
+        earliest_us: The first moment that can be restored; 0 while a partition still lacks its first base copy.
+        latest_us: The last moment that can be restored; 0 while `earliest_us` is.
+        positions: A hash of the partitions' feed positions at `latest_us`. While they stay the same, the store's
+            progress holds up to `latest_us` without being written again. Empty if they are not known.
+    """
+
+    folder: str
+    earliest_us: int = 0
+    latest_us: int = 0
+    positions: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """The times in (`after_us`, `until_us`], in which the partitions `groups` stamped changes with later times."""
+
+    after_us: int
+    until_us: int
+    groups: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RegionPeriod:
+    """The recovery period that one region has set for a strong table, and the TableId of its replica."""
+
+    region: str
+    table_uuid: str
+    days: int
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveRow:
+    """A table's archive in the store. The row stays, also beyond the table, until the store has nothing of it.
+
+    Routers set `period_days` and `enabled_ms`; the acting admin does the rest.
+
+    Attributes:
+        table_id: The table's id.
+        table_name: Its name.
+        table_uuid: Its TableId.
+        period_days: How far back it can be restored; 0: recovery to a point in time is off.
+        enabled_ms: When that was last switched on.
+        windows: The oldest first. The table's own row names the one that is being written.
+        trouble: Why the newest window does not move on; empty while it does.
+        periods: In the stretch cluster, what each region has set. `period_days` is the longest of them.
+        spoiled: The times that cannot be restored because a clock was ahead, the oldest first.
+    """
+
+    table_id: int
+    table_name: str
+    table_uuid: str
+    period_days: int = 0
+    enabled_ms: int = 0
+    windows: tuple[Window, ...] = ()
+    trouble: str = ""
+    version: int = 1
+    periods: tuple[RegionPeriod, ...] = ()
+    spoiled: tuple[Span, ...] = ()
+
+    def window(self, folder: str) -> Window | None:
+        """Return the window with this folder, if the row has it."""
+        return next((each for each in self.windows if each.folder == folder), None)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupRow:
+    """A backup: a moment of a table, whose objects stay for as long as this row.
+
+    Attributes:
+        backup_id: The last part of its ARN.
+        name: As the client gave it; not unique.
+        table_id: The table's id.
+        table_name: Its name.
+        table: Its description when the backup was asked for (`json_rows.table_text`).
+        created_ms: When it was asked for.
+        backup_type: SYSTEM for the one that a deleted table leaves.
+        status: A DELETED backup is gone for clients; the row goes when its manifest has.
+        expires_ms: When it is deleted by itself; 0: never.
+        at_us: The moment; 0 until that is chosen. Later writes are not in the backup.
+        item_count: The table's approximate item count at that moment.
+        size_bytes: Its approximate size, by DynamoDB's rule.
+        manifest: Key of its manifest, once it is AVAILABLE. In a copy of a cluster that lies in the original's
+            home.
+        cluster_backup: Id of the cluster backup that it belongs to, and that alone deletes it; empty: none.
+        failure: Why it is DELETED without ever having been AVAILABLE. The row then stays until `expires_ms`.
+    """
+
+    backup_id: str
+    name: str
+    table_id: int
+    table_name: str
+    table: str
+    created_ms: int
+    backup_type: BackupType = "USER"
+    status: BackupStatus = "CREATING"
+    expires_ms: int = 0
+    at_us: int = 0
+    item_count: int = 0
+    size_bytes: int = 0
+    manifest: str = ""
+    version: int = 1
+    cluster_backup: str = ""
+    failure: str = ""
+
+    @property
+    def shown_type(self) -> str:
+        """The API's `BackupType`. As on AWS, what a schedule makes and deletes is not listed among a user's."""
+        is_scheduled = self.cluster_backup and self.name.startswith(SCHEDULED_PREFIX)
+        return "AWS_BACKUP" if is_scheduled else self.backup_type
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """A reference to the state of a table that is to be read from the store.
+
+    Attributes:
+        table_id: The table's id, if this cluster archives it; 0 for another cluster's.
+        at_us: The moment; 0: that of the call, which has every write that was acknowledged before.
+        folder: The window's folder; empty until that is known.
+        backup: Key of a backup's manifest, instead of a folder.
+        accepts_loss: Whether to go on with what is there when objects are missing or damaged.
+        call_us: The moment of the call, if the partitions have named it during the call.
+    """
+
+    table_id: int
+    at_us: int = 0
+    folder: str = ""
+    backup: str = ""
+    accepts_loss: bool = False
+    call_us: int = 0
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether the store is known to have this moment."""
+        return bool(self.backup or (self.folder and self.at_us))
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreRow:
+    """A restore into a new table, while it runs and for some time after.
+
+    Attributes:
+        table_id: The new table's id.
+        table_name: Its name.
+        moment: What it is to hold.
+        source_table_arn: The ARN of the source table.
+        started_ms: When it was asked for.
+        source_backup_arn: The ARN of the source backup; empty for a point in time.
+        status: After FAILED the new table is deleted.
+        ended_ms: When it ended; 0 before.
+        item_count: Items written so far.
+        size_bytes: Their size, by DynamoDB's rule.
+        failure: Why it failed.
+        losses: Which items and seconds the store lacks, a sentence each.
+        stretch_moment: If the source is in the stretch cluster, its moment there. `moment` then has only the time.
+    """
+
+    table_id: int
+    table_name: str
+    moment: Moment
+    source_table_arn: str
+    started_ms: int
+    source_backup_arn: str = ""
+    status: RestoreStatus = "IN_PROGRESS"
+    ended_ms: int = 0
+    item_count: int = 0
+    size_bytes: int = 0
+    failure: str = ""
+    losses: tuple[str, ...] = ()
+    version: int = 1
+    stretch_moment: Moment | None = None
+
+
+def row_name(table_id: int) -> str:
+    """The sort key of a table's `ArchiveRow`, and of its `RestoreRow`."""
+    return f"{table_id:020d}"
+
+
+ARCHIVE_ROWS: Final = json_row_kind("archive", ArchiveRow, lambda row: row_name(row.table_id))
+BACKUP_ROWS: Final = json_row_kind("backup", BackupRow, lambda row: row.backup_id)
+RESTORE_ROWS: Final = json_row_kind("restore", RestoreRow, lambda row: row_name(row.table_id))

@@ -1,0 +1,1 @@
+"""The rows of DAX. `services.dax` has the control API that changes them."""

@@ -1,5 +1,0 @@
-"""The rows of functions and triggers. `datamodel.services.triggers` has the API that changes them.
-
-rows.py          functions, event source mappings and streaming destinations; read it first
-version_rows.py  versions, aliases and layers
-"""
