@@ -57,7 +57,6 @@ EXCEPTIONS = {
         "a script that cannot import the server's packages; it repairs all bundles from one file of originals",
     ),
     # What need not survive a cut.
-    "cli/local/log_output.py": ({WRITE, RENAME}, "a log for people"),
     "runtime/process/privacy.py": ({WRITE}, "a .gitignore may be the user's own"),
     "runtime/system.py": ({WRITE}, "a setting in /proc"),
     "storagenode/crashes.py": ({WRITE}, "written by a signal handler"),
