@@ -137,6 +137,7 @@ def test_top(capsys):
                 control_pb2.HotKey(key=key, share=share)
                 for key, share in zip(keys, (0.5, 0.3 if number else 0.0), strict=True)
             )
+            open_[second.group].hot_partition_keys.extend(open_[second.group].hot_keys)
         assert await quorate("top", "--once", "--keys", "2") == 0
         of_tables, of_partitions = capsys.readouterr().out.split("\n\n")
         assert [line.split(maxsplit=3) for line in of_tables.splitlines()[1:]] == [

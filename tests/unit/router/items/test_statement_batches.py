@@ -92,7 +92,8 @@ def test_batch_of_writes(hashed):
                     "Code": "ValidationError",
                     "Message": "One or more parameter values were invalid: Cannot update attribute pk. "
                     "This attribute is part of the key",
-                }
+                },
+                "TableName": "Things",
             },
         ]
     }
