@@ -69,8 +69,10 @@ def is_served_without(name: str, voters: Collection[str], leaders: Mapping[str, 
         leaders: The leader that each node names. A node names itself only while it serves.
     """
     named = {voter: leaders.get(voter) for voter in voters if not is_disk_of(name, voter)}
+    # A disk that replaces an earlier one of this node takes over its vote, and adds none (`raft.membership`).
+    votes = min(len(voters), len(named) + 1)
     return any(
-        2 * sum(each == leader for each in named.values()) > len(voters)
+        2 * sum(each == leader for each in named.values()) > votes
         for voter, leader in named.items()
         if voter == leader
     )

@@ -68,6 +68,13 @@ def test_other_errors_say_nothing_of_the_disk():
         ("a.1 b.1 c.1", {"b.1": "b.1", "c.2": "b.1"}, False),
         ("a.1 b.1 c.1", {"b.1": "b.1", "a.1": "b.1"}, False),
         ("a.1 b.1 c.1 d.1", {"b.1": "b.1", "c.1": "b.1"}, False),
+        (
+            "a.1 b.1 c.1 a.2",
+            {"b.1": "b.1", "c.1": "b.1"},
+            True,
+        ),  # damaged again while it is rebuilt
+        ("a.1 b.1 c.1 a.2", {"b.1": "b.1"}, False),
+        ("a.1 b.1 a.2", {"b.1": "b.1"}, False),
         ("a.1", {}, False),
         ("", {}, False),
     ],
