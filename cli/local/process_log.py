@@ -13,14 +13,13 @@ from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import LoggedLine, is_loud, parse_line
 
 EXIT_USAGE: Final = 2
-EXIT_DISK: Final = 74
 EXIT_CONFIGURATION: Final = 78
-"""Exit codes that need an operator: a wrong flag or variable (as in `argparse`), a full or broken disk (EX_IOERR),
-and any other fault of configuration (EX_CONFIG).
+"""Exit codes that need an operator: a wrong flag or variable (as in `argparse`), and any other fault of
+configuration (EX_CONFIG).
 """
 EXIT_IS_COPY: Final = 77
 """Exit code of a storage node that has found that the cluster uses the original of its disk."""
-HOPELESS: Final = frozenset({EXIT_USAGE, EXIT_DISK, EXIT_CONFIGURATION, EXIT_IS_COPY})
+HOPELESS: Final = frozenset({EXIT_USAGE, EXIT_CONFIGURATION, EXIT_IS_COPY})
 _ERROR: Final = 40
 _OPENING: Final = "cannot start: "
 

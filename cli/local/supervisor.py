@@ -17,6 +17,7 @@ import socket
 import ssl
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from typing import TextIO
@@ -67,8 +68,8 @@ log = logging.getLogger(__name__)
 # Delay before the n-th restart in a row; a process that lived for LIVED_S starts again at the front.
 RESTART_BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
 LIVED_S = 30.0
-# Maximum consecutive deaths of one process, or kills for lack of memory, before a cluster that never was ready
-# gives up.
+# Maximum deaths of one process, or kills for lack of memory, before a cluster that never was ready gives up.
+# Long lives count too: a node whose damaged disk is needed exits only after half a minute.
 START_ATTEMPTS_MAX = 5
 COPIES_WAIT_S = 3.0
 READY_POLL_S = 0.1
@@ -126,7 +127,6 @@ class SupervisedProcess:
         self._process: asyncio.subprocess.Process | None = None
         self._stopping = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self.deaths_in_a_row = 0
 
     def start(self) -> None:
         """Start the process and the task that watches it."""
@@ -160,20 +160,18 @@ class SupervisedProcess:
                 self._process.send_signal(number)
 
     async def _watch(self) -> None:
-        loop = asyncio.get_running_loop()
+        loop, deaths_in_a_row = asyncio.get_running_loop(), 0
         while not self._stopping.is_set():
             started = loop.time()
             code = await self._run_once()
             if self._stopping.is_set():
                 break
-            self.deaths_in_a_row = (
-                1 if loop.time() - started > LIVED_S else self.deaths_in_a_row + 1
-            )
+            deaths_in_a_row = 1 if loop.time() - started > LIVED_S else deaths_in_a_row + 1
             self._on_death(self, code)
             if not self._restart:
                 return
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(restart_delay(self.deaths_in_a_row)):
+                async with asyncio.timeout(restart_delay(deaths_in_a_row)):
                     await self._stopping.wait()
 
     async def _run_once(self) -> int:
@@ -239,6 +237,7 @@ class Supervisor:
         self._console = outputs.console
         self._memory = memory
         self._killed = 0  # for want of memory, any of them
+        self._failed_starts: Counter[str] = Counter()
         self._ready = False
         self.is_copy = False
         self.needs_certificates = False
@@ -320,9 +319,10 @@ class Supervisor:
             cause = process.log.last_words()
         told = {"process_name": name, "reason": reason}
         log.error("process died", extra={**told, "cause": cause} if cause else told)
+        self._failed_starts[name] += not self._ready
         is_hopeless = (
             not self._options.restart
-            or max(process.deaths_in_a_row, self._killed) >= START_ATTEMPTS_MAX
+            or max(self._failed_starts[name], self._killed) >= START_ATTEMPTS_MAX
             or code in HOPELESS
         )
         # Once the cluster was ready, a dead process is a transient failure, and an operator may repair what keeps

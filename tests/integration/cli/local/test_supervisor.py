@@ -36,6 +36,10 @@ if name in os.environ.get("HOPELESS", "").split(",") or os.path.exists(f"{name}.
     print("12:00:00.000 CRITICAL x.y: cannot start: the data is too new; take 9.0", file=sys.stderr)
     print("12:00:00.000 INFO    x.y: good bye", file=sys.stderr)
     sys.exit(78)
+starts = open(os.environ["STARTED"]).read().split().count(name)
+if name == "storage-az1-0" and starts <= int(os.environ.get("DISK_ERRORS", 0)):
+    print("12:00:00.000 CRITICAL x.y: cannot start: the disk is full", file=sys.stderr)
+    sys.exit(74)
 if name in os.environ.get("KILLED", "").split(","):
     os.kill(os.getpid(), signal.SIGKILL)
 if name in os.environ.get("STUBBORN", "").split(","):
@@ -265,6 +269,21 @@ def test_what_only_a_person_can_change_ends_the_cluster_at_once_with_one_sentenc
         "quorate: storage-az1-0 cannot start: the data is too new; take 9.0"
     )
     assert one.started.read_text().split().count("storage-az1-0") == 1
+
+
+def test_errors_of_a_disk_that_pass_do_not_end_the_start(up):
+    one = up(DISK_ERRORS=str(supervisor.START_ATTEMPTS_MAX - 1))
+    one.ready()
+    one.end()
+    assert one.process.returncode == 0
+    assert one.started.read_text().split().count("storage-az1-0") == supervisor.START_ATTEMPTS_MAX
+
+
+def test_errors_of_a_disk_that_last_end_the_start_however_long_each_attempt_takes(up):
+    one = up(DISK_ERRORS=str(supervisor.START_ATTEMPTS_MAX), prelude="supervisor.LIVED_S = 0")
+    _, err = one.process.communicate(timeout=30)
+    assert one.process.returncode == 1
+    assert "storage-az1-0 did not start: the disk is full" in err.splitlines()[-1]
 
 
 def test_a_cluster_that_serves_waits_for_the_person(up, tmp_path):
