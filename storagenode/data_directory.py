@@ -408,22 +408,19 @@ def set_aside(path: Path, reason: str) -> Path:
         note_damage(path, reason)
     (path / REASON_NOTE).unlink(missing_ok=True)  # of an earlier time
     try:
-        path.rename(beside)
+        durable.rename(path, beside)
         target = beside
-        (beside / DAMAGE_NOTE).rename(beside / REASON_NOTE)
+        durable.rename(beside / DAMAGE_NOTE, beside / REASON_NOTE)
     except OSError:
-        if not path.exists():
+        if not system.exists(path):
             raise
-        within.mkdir(exist_ok=True)
+        durable.make_folder(within)
         for entry in sorted(path.iterdir()):
             # Move the note last, so that an interrupted move is resumed. Each start makes some entries anew.
             if not entry.name.startswith("damaged") and not (within / entry.name).exists():
-                entry.rename(within / entry.name)
-        (path / DAMAGE_NOTE).rename(within / REASON_NOTE)
-        system.sync_directory(path)
+                durable.rename(entry, within / entry.name)
+        durable.rename(path / DAMAGE_NOTE, within / REASON_NOTE)
         target = within
-    system.sync_directory(target)
-    system.sync_directory(path.parent)
     log.critical(
         "data directory is damaged and set aside; this node starts as a new disk",
         extra={"aside": str(target), "reason": reason},

@@ -48,8 +48,8 @@ EXCEPTIONS = {
         "an upload takes many calls, and other processes make and remove its folders meanwhile",
     ),
     "storagenode/data_directory.py": (
-        {WRITE, RENAME, MKDIR},
-        "on a failing disk even an empty note counts, and a failed rename is not a failed sync",
+        {WRITE},
+        "on a full or failing disk, a note counts even if it is empty or cannot be synced",
     ),
     "cli/analytics/files.py": ({WRITE}, "`folders.publish` syncs and renames them"),
     "deploy/image/deployment_secrets/volumes.py": (

@@ -1,6 +1,7 @@
 """A damaged replica repairs itself from its leader; a damaged directory is set aside."""
 
 import asyncio
+import os
 from types import SimpleNamespace
 from zlib import crc32
 
@@ -9,6 +10,7 @@ import pytest
 
 from datamodel.items.stored_items import _HEADER_SIZE, NewerRecord, check_record
 from raft.group import Configuration, GroupId, Member, NewerRelease, NodeId, ReplicaId, Role
+from runtime import system
 from runtime.process.waiting import until
 from storagenode.data_directory import (
     ASIDE_MAX,
@@ -356,14 +358,16 @@ def test_the_root_of_a_volume_is_emptied_in_place(tmp_path, monkeypatch):
     path = tmp_path / "data"
     fill(path)
 
-    rename = type(path).rename
+    replace, steps = os.replace, []
 
-    def busy(self, target):
-        if self == path:
+    def busy(source, target):
+        if source == path:
             raise OSError("busy")
-        return rename(self, target)
+        steps.append(source.name)
+        replace(source, target)
 
-    monkeypatch.setattr(type(path), "rename", busy)
+    monkeypatch.setattr(os, "replace", busy)
+    monkeypatch.setattr(system, "sync_directory", steps.append)
     (path / "damaged-1").mkdir()  # a move that was interrupted is resumed
     (path / "engine").rename(path / "damaged-1" / "engine")
     aside = set_aside(path, "checksum mismatch")
@@ -371,6 +375,8 @@ def test_the_root_of_a_volume_is_emptied_in_place(tmp_path, monkeypatch):
     assert noted_damage(aside) is None
     assert sorted(entry.name for entry in path.iterdir()) == ["damaged-1"]
     assert (aside / "node.json").exists()
+    # After a power cut, the note must not be gone while some of the old disk is still there.
+    assert steps[-6:] == ["node.json", aside, path, "damaged", aside, path]
     assert noted_damage(path) is None
 
 
