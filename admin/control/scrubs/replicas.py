@@ -112,8 +112,11 @@ def describe(result: admin_pb2.PartitionScrub) -> tuple[bool, str]:
     others = [replica for replica in result.replicas if replica.verdict != "same"]
     if not others:
         return True, f"{head} {len(result.replicas)} replicas are the same at {result.index}"
+    words = dict(_WORDS)
+    if 2 * sum(each.verdict == "undecided" for each in others) <= len(result.replicas):
+        words["undecided"] = "could not be compared with a majority"
     said = ", ".join(
-        f"replica {each.replica_id} on {each.node_id} {_WORDS.get(each.verdict, each.verdict)}"
+        f"replica {each.replica_id} on {each.node_id} {words.get(each.verdict, each.verdict)}"
         for each in others
     )
     return False, f"{head} at {result.index} {said}"

@@ -128,3 +128,19 @@ def test_what_is_said():
     )
     good = admin_pb2.PartitionScrub(index=9, replicas=[replica(verdict="same")] * 3)
     assert describe(good) == (True, "group 0 of (catalog): 3 replicas are the same at 9")
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "words"),
+    [
+        ("undecided silent silent", "could not be compared with a majority"),
+        ("undecided undecided skipped damaged", "could not be compared with a majority"),
+        ("undecided undecided silent", "differs, but no majority agrees"),
+    ],
+)
+def test_a_replica_is_said_to_differ_only_if_a_majority_was_compared(verdicts, words):
+    replica = admin_pb2.PartitionScrub.Replica
+    replicas = [replica(node_id="a", verdict=each) for each in verdicts.split()]
+    is_good, line = describe(admin_pb2.PartitionScrub(replicas=replicas))
+    assert not is_good
+    assert f"replica 0 on a {words}, " in line
