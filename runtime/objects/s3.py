@@ -75,6 +75,8 @@ STREAM_TIMEOUT: Final = timedelta(days=1)
 RETRIES_MAX: Final = 3
 """Maximum retries of one request, within `RETRY_TIMEOUT`. Callers handle longer failures."""
 RETRY_TIMEOUT: Final = timedelta(seconds=15)
+SIGNED_FOR: Final = timedelta(minutes=15)
+"""How long a signed URL is valid. It is used at once, but the service's clock may be ahead."""
 
 _LONG_AGO: Final = datetime(2000, 1, 1, tzinfo=UTC)
 
@@ -94,7 +96,7 @@ class S3Buckets:
         name, prefix = self._archive
         # Some services ignore the case of a bucket's name.
         closed = prefix if bucket.name.lower() == name.lower() else None
-        return S3Store(self._clients, bucket, closed=closed)
+        return S3Store(self._clients, bucket, closed=closed, is_bucket=True)
 
 
 class Adapted(StoreUnavailable):
@@ -186,7 +188,7 @@ _THREADS: Final = Threads("s3", 4, REQUEST_TIMEOUT.total_seconds())
 
 
 async def _in_thread(work: Callable[..., T], *arguments: object) -> T:
-    """Read credentials or certificates, or ask for a bucket's region. Requests have obstore's own threads."""
+    """Read credentials or certificates, or call one of `s3_probes`. Requests have obstore's own threads."""
     try:
         return await _THREADS.run(work, *arguments)
     except TimeoutError as error:
@@ -198,7 +200,7 @@ async def _change_for(
 ) -> Callable[[S3Service], S3Service] | None:
     """Return the change of settings that a refusal asks for, if it asks for one."""
     if isinstance(failure, WrongRegion):
-        from runtime.objects.s3_regions import ask_region
+        from runtime.objects.s3_probes import ask_region
 
         region = failure.region or await _in_thread(
             ask_region, attempt.service, attempt.bucket.name, CONNECT_TIMEOUT.total_seconds()
@@ -284,7 +286,13 @@ class S3Store:
     """An `ObjectStore` in a bucket."""
 
     def __init__(
-        self, clients: Clients, bucket: Bucket, prefix: str = "", closed: str | None = None
+        self,
+        clients: Clients,
+        bucket: Bucket,
+        prefix: str = "",
+        closed: str | None = None,
+        *,
+        is_bucket: bool = False,
     ) -> None:
         """Create the store without making a request.
 
@@ -293,11 +301,13 @@ class S3Store:
             bucket: Its owner goes with every request but listings, its encryption with every write.
             prefix: What the bucket's keys have before this store's: empty, or ending in `/`.
             closed: Keys with this prefix are neither listed nor touched.
+            is_bucket: Whether it is a user's bucket, where no marker shows that listings work.
         """
         self._clients = clients
         self._bucket = bucket
         self._prefix = prefix
         self._closed = closed
+        self._is_bucket = is_bucket
 
     async def put(self, key: str, data: bytes) -> None:
         """See `ObjectStore`."""
@@ -430,6 +440,8 @@ class S3Store:
                     async for listed in walk(attempt.client, folder, prefix, after, self._closed):
                         after, failures = listed.key, 0
                         yield listed._replace(key=listed.key[len(self._prefix) :])
+                    if self._is_bucket and not after:
+                        await _check_lists(attempt)
                 return
             except Adapted:
                 failures += 1
@@ -502,6 +514,22 @@ class S3Store:
                 f"s3://{self._bucket.name}/{path} belongs to the cluster's own backups"
             )
         return folder_of(path)
+
+
+async def _check_lists(attempt: Attempt) -> None:
+    """Raise `StoreUnavailable` if the service answers listings with errors that the library takes for empty pages.
+
+    The library signs no URL with a query, so this lists the whole bucket, and reads only the answer's start.
+    """
+    from obstore import sign_async
+
+    from runtime.objects.s3_probes import hides_error
+
+    url = await sign_async(attempt.client, "GET", "", SIGNED_FOR)
+    if await _in_thread(hides_error, attempt.service, url, CONNECT_TIMEOUT.total_seconds()):
+        raise StoreUnavailable(
+            f"the S3 service answers a listing of s3://{attempt.bucket.name} with an error under status 200"
+        )
 
 
 async def _delete(paths: Sequence[str], attempt: Attempt) -> None:

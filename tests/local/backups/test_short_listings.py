@@ -45,9 +45,9 @@ async def test_all_items_arrive(server, rule):
 
 @on_loop
 async def test_an_import_fails_if_its_second_listing_shows_nothing(server):
-    def errors_from_the_second_listing_on(_):
+    def errors_from_the_second_listing_on(request):
         starts = [each for each in server.seen if each.query.keys() == {"list-type", "prefix"}]
-        return ERROR if len(starts) > 1 else None
+        return ERROR if len(starts) > 1 and "list-type" in request.query else None
 
     server.rule = errors_from_the_second_listing_on
     async with started("--buckets", "s3") as database:
@@ -56,3 +56,17 @@ async def test_an_import_fails_if_its_second_listing_shows_nothing(server):
             "FAILED",
             "ObjectModifiedInS3DuringImport",
         )
+
+
+@on_loop
+async def test_an_import_waits_while_every_listing_gets_an_error(server):
+    def errors_until_the_second_check(request):
+        checks = sum("X-Amz-Signature" in each.query for each in server.seen)
+        return (
+            ERROR if not request.key and (checks < 2 or request.query.get("X-Amz-Date")) else None
+        )
+
+    server.rule = errors_until_the_second_check
+    async with started("--buckets", "s3") as database:
+        done = await imports.imported(database, S3BucketSource=SOURCE)
+        assert imports.outcome(done) == ("COMPLETED", 7, 7, 0)

@@ -3,10 +3,13 @@
 import pytest
 
 from runtime.objects import s3_listing
-from runtime.objects.store import StoreUnavailable
+from runtime.objects.markers import GuardedStore, Sightings, WrongStore
+from runtime.objects.s3 import Clients, S3Store
+from runtime.objects.store import Bucket, StoreUnavailable
 from tests.contracts.object_stores import keys
 from tests.local.database import on_loop
 from tests.unit.runtime.objects.stand_in import refusal, stand_in, without_tokens
+from tests.unit.runtime.objects.test_s3 import OWN
 from tests.unit.runtime.objects.test_s3_services import bucket_of
 
 ERROR = refusal(200, "InternalError")
@@ -96,3 +99,38 @@ async def test_a_sound_service_is_asked_once_more(server):
     server.page_objects = 1000
     assert await keys(bucket_of(server), "d/") == FLAT
     assert [request.query.get("start-after") for request in server.seen] == [None, "d/f"]
+
+
+@on_loop
+async def test_a_bucket_whose_listings_all_get_errors_with_status_200_is_not_empty(server):
+    server.content |= dict.fromkeys(FLAT, b"1")
+    server.rule = lambda each: None if each.key else ERROR
+    with pytest.raises(StoreUnavailable, match="error under status 200"):
+        await keys(bucket_of(server), "d/")
+
+
+@pytest.mark.parametrize(
+    "answer", [(200, b"<ListBucketResult/>", {}), refusal(403, "AccessDenied")]
+)
+@on_loop
+async def test_an_empty_prefix_needs_no_right_to_list_the_whole_bucket(server, answer):
+    server.rule = lambda each: None if "list-type" in each.query else answer
+    assert await keys(bucket_of(server), "d/") == []
+    assert "X-Amz-Signature" in server.seen[-1].query
+
+
+@on_loop
+async def test_a_backup_store_whose_listings_all_get_errors_with_status_200_is_away(server):
+    clients = Clients({"AWS_ENDPOINT_URL_S3": server.url, **OWN})
+    plain, sightings = S3Store(clients, Bucket("data")), Sightings(lambda: 0.0, trust_s=60.0)
+
+    async def guard(*, is_write=False, afresh=False):
+        if not await sightings.shows(plain, "marker", afresh=afresh):
+            raise WrongStore("no marker")
+
+    server.content |= dict.fromkeys([*FLAT, "marker"], b"1")
+    store = GuardedStore(plain, guard)
+    assert await keys(store, "d/") == FLAT
+    server.rule = lambda each: None if each.key else ERROR
+    with pytest.raises(WrongStore):
+        await keys(store, "d/")
