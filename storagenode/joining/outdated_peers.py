@@ -2,6 +2,9 @@
 
 The previous release names itself in no hello, and neither does the one before it (`proto.wire.releases`). But only
 the former sets `can_repair` in its row of the catalog. So such a peer takes part until the catalog has answered.
+
+A row may be that of an earlier process, and the catalog may need the present one for its majority. So a verdict
+ends with its process, and needs two looks, between which the peer can register.
 """
 
 import asyncio
@@ -21,7 +24,7 @@ log = logging.getLogger(__name__)
 
 POLL_S: Final = 2.0
 POLL_S_MAX: Final = 30.0
-"""Shortest and longest interval between looks. One is not enough: a row may be that of an earlier process."""
+"""Shortest and longest interval between looks."""
 TIMEOUT_S: Final = 5.0
 
 
@@ -37,6 +40,9 @@ class OutdatedPeers:
         self._peers, self._connect, self._spawn = peers, connect, spawn
         self._delay_s = POLL_S
         self._is_running = False
+        self._suspects: set[tuple[str, int]] = (
+            set()
+        )  # the processes whose rows were old at the last look
 
     def start(self) -> None:
         """Look at the peers that are reached now, and at all that come."""
@@ -51,11 +57,13 @@ class OutdatedPeers:
     def peer_down(self, node: NodeId) -> None:
         """See `PeerListener`."""
 
-    def _in_doubt(self) -> set[str]:
-        return {hello.node_id for hello in self._peers.up() if not hello.release}
+    def _in_doubt(self) -> set[tuple[str, int]]:
+        """Return the processes that name no release, each as its node's id and the number of its start."""
+        return {(hello.node_id, hello.starts) for hello in self._peers.up() if not hello.release}
 
     def _look(self) -> None:
-        self._peers.outdated &= self._in_doubt()
+        self._suspects &= self._in_doubt()
+        self._peers.outdated &= {node_id for node_id, _ in self._suspects}
         self._delay_s = POLL_S
         if self._in_doubt() and not self._is_running:
             self._is_running = True
@@ -75,10 +83,9 @@ class OutdatedPeers:
             client.stop()
 
     def _judge(self, rows: Iterable[NodeRow]) -> None:
-        doubted = self._in_doubt()
-        found = {
-            row.node_id: row.name for row in rows if row.node_id in doubted and not row.can_repair
-        }
-        for node_id in sorted(found.keys() - self._peers.outdated):
-            log.error("refused the storage node %s: %s", found[node_id], TOO_OLD)
-        self._peers.outdated = set(found)
+        names = {row.node_id: row.name for row in rows if not row.can_repair}
+        found = {(node_id, start) for node_id, start in self._in_doubt() if node_id in names}
+        refused = {node_id for node_id, _ in found & self._suspects}
+        for node_id in sorted(refused - self._peers.outdated):
+            log.error("refused the storage node %s: %s", names[node_id], TOO_OLD)
+        self._suspects, self._peers.outdated = found, refused
