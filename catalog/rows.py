@@ -192,6 +192,11 @@ class NodeRow:
     can_repair: bool = False
     keeps_deletions: bool = False
 
+    @property
+    def signs(self) -> bool:
+        """Whether its process signs objects under table keys. That came in one release with `keeps_deletions`."""
+        return self.keeps_deletions
+
 
 @dataclass(frozen=True, slots=True)
 class JobRow:

@@ -1,7 +1,7 @@
 """The catalog's rows about encryption at rest. The names of their fields are stored.
 
 pk                sk          row                  written by
-encryption        cluster     EncryptionRow        admins
+encryption        cluster     EncryptionRow        admins, and storage nodes that register
 key_history       cluster     KeyHistoryRow        admins
 key_permissions   cluster     KeyPermissionsRow    routers and admins
 table_keys        TABLE_ID    TableKeysRow         admins
@@ -89,7 +89,7 @@ class EncryptionRow:
         refuses_plain: Whether a plain object in the cluster's folder of the store is damage. Only a sweep that
             has met every backup sets it. Without it, `store_key_id` proves nothing.
         refuses_unsigned: The same for an object under a table key that no master key has signed. Only a sweep
-            during which all storage nodes sign sets it.
+            during which all storage nodes sign sets it. A node clears it if its last process did not sign.
     """
 
     is_on: bool = False

@@ -95,7 +95,13 @@ class ForgeryCheck:
             return True
         if is_at_home(home, self._cluster_id()):
             row = self._view.rows(EncryptionRow).get(CLUSTER, EncryptionRow())
-            return not (row.refuses_plain if is_plain else row.refuses_unsigned)
+            if is_plain:
+                return not row.refuses_plain
+            # A node that was back on the previous release clears `refuses_unsigned` only when it registers.
+            nodes = self._view.nodes
+            return not row.refuses_unsigned or any(
+                not nodes[each].signs for each in row.disks if each in nodes
+            )
         if is_encrypting(self._view):
             return False
         async with self._looking:

@@ -11,6 +11,7 @@ from catalog.rows import NodeRow
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
+    RowWrite,
     WriteConflict,
     insert,
     update,
@@ -75,7 +76,21 @@ async def _try(
         if known is None:
             await catalog.write([insert(row)], TIMEOUT_S)
         else:
-            await catalog.write([update(replace(row, version=known.version + 1))], TIMEOUT_S)
+            further = [] if known.signs else await _sweep_request(catalog)
+            await catalog.write(
+                [update(replace(row, version=known.version + 1)), *further], TIMEOUT_S
+            )
     except (CatalogUnavailable, WriteConflict):
         return False
     return True
+
+
+async def _sweep_request(catalog: CatalogClient) -> list[RowWrite]:
+    """Return the write that has the store signed again, after the cluster was back on the previous release.
+
+    That release signs nothing, and may leave the row as it is. Its objects would count as forged.
+    """
+    found = await catalog.fetch(EncryptionRow, CLUSTER, TIMEOUT_S)
+    if found is None or not found.refuses_unsigned:
+        return []
+    return [update(replace(found, refuses_unsigned=False, version=found.version + 1))]

@@ -1,9 +1,15 @@
 """Registration of a storage node in the catalog."""
 
 import asyncio
+from dataclasses import replace
 
+import pytest
+
+from catalog.kms.encryption_rows import DiskState, EncryptionRow
 from catalog.rows import NodeRow, node_key
+from catalog.stored_rows import row_key
 from runtime.cluster.catalog_view import CatalogView
+from runtime.encryption.forgeries import ForgeryCheck
 from storagenode.joining.registration import register
 from tests.unit.catalog_fakes import FakeCluster
 
@@ -34,3 +40,23 @@ def test_the_disk_that_registered_last_is_the_newest_whatever_its_clock_says():
     asyncio.run(register(cluster, new))
     assert cluster.row(node_key("a.2")).started_ms == old.started_ms + 1
     assert current(cluster, old, new, other) == ["a.2", "b.1"]
+
+
+@pytest.mark.parametrize("has_signed", [True, False])
+def test_unsigned_objects_are_believed_again_only_after_a_process_that_did_not_sign(has_signed):
+    row = NodeRow("a.1", "a", "az1", "h:1", encrypts=True, keeps_deletions=True)
+    disks = {"a.1": DiskState("key", 1, signs=True)}
+    state = EncryptionRow(True, disks=disks, version=1, refuses_plain=True, refuses_unsigned=True)
+    cluster = FakeCluster([replace(row, keeps_deletions=has_signed), state])
+
+    def believes(*, is_plain):
+        view = CatalogView()
+        for key in (row_key(row), row_key(state)):
+            view.apply(key, cluster.row(key))
+        check = ForgeryCheck(view, lambda: "id", lambda: 0.0, "")
+        return asyncio.run(check._is_believed(None, "us-east-1/id", is_plain=is_plain))
+
+    assert believes(is_plain=False) is not has_signed
+    asyncio.run(register(cluster, row))
+    assert believes(is_plain=False) is not has_signed
+    assert not believes(is_plain=True)
