@@ -17,14 +17,17 @@ from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
 
 
-def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
-    """Replace all processes under load, then check the data.
+def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: bool) -> None:
+    """Replace all processes under load, perhaps return to the old ones, then check the data.
 
     Raises:
         AssertionError: A request failed, or something is lost.
     """
     client = cluster.client()
     names = [process["name"] for role in ORDER for process in cluster.processes(role)]
+    steps = [(cluster.replace, name, "replaced") for name in names]
+    if goes_back:
+        steps += [(cluster.go_back, name, "back") for name in reversed(names)]
     key = numbers(pk=1, sk=1)
     stopping = threading.Event()
     customers = [Customer(cluster, number, stopping) for number in range(clients)]
@@ -32,12 +35,12 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
         customer.start()
     try:
         serve(customers, rounds, "all processes old")
-        for name in names:
-            cluster.replace(name)
+        for exchange, name, state in steps:
+            exchange(name)
             # The control plane must work in every mix of releases too.
-            create_table(client, f"after-{name}")
-            client.put_item(TableName=f"after-{name}", Item=key)
-            serve(customers, rounds, f"{name} replaced")
+            create_table(client, f"{name}-{state}")
+            client.put_item(TableName=f"{name}-{state}", Item=key)
+            serve(customers, rounds, f"{name} {state}")
     finally:
         stopping.set()
         for customer in customers:
@@ -45,8 +48,8 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
     raise_failure(customers)
     for line in check(cluster, customers):
         print(line, flush=True)
-    for name in names:
-        assert client.scan(TableName=f"after-{name}", ConsistentRead=True)["Items"] == [key], name
+    for table in (f"{name}-{state}" for _, name, state in steps):
+        assert client.scan(TableName=table, ConsistentRead=True)["Items"] == [key], table
     status, output = scrub(cluster)
     assert status == 0, output
     print("scrub: all replicas agree")
@@ -69,6 +72,9 @@ def main() -> None:
         default=25,
         help="of nine requests, for each client after each step (%(default)s)",
     )
+    parser.add_argument(
+        "--back", action="store_true", help="then go back to that commit, in the opposite order"
+    )
     flags = parser.parse_args()
     directory = Path(tempfile.mkdtemp(prefix="quorate-upgrade-"))
     source = directory / "source"
@@ -78,7 +84,7 @@ def main() -> None:
     cluster.start(STEP_S)
     try:
         create_tables(cluster.client())
-        upgrade(cluster, flags.clients, flags.rounds)
+        upgrade(cluster, flags.clients, flags.rounds, goes_back=flags.back)
     finally:
         cluster.stop()
     shutil.rmtree(directory)

@@ -17,10 +17,14 @@ STEP_S = 180
 
 
 class UpgradedCluster(LocalCluster):
-    """A cluster of old code whose processes come back with today's code and their old flags."""
+    """A cluster of old code whose processes come back with today's code and their old flags, until `go_back`."""
+
+    gone_back: frozenset[str] = frozenset()
 
     def process(self, name: str) -> dict[str, Any]:
         entry = super().process(name)
+        if name in self.gone_back:
+            return entry
         argv = entry["argv"]
         today = [sys.executable, "-m", "admin", *argv[argv.index("--name") - 1 :]]
         return entry | {"argv": today, "cwd": str(ROOT)}
@@ -31,11 +35,20 @@ class UpgradedCluster(LocalCluster):
 
     def replace(self, name: str) -> None:
         """Stop an old process, start today's, and return when the next may be stopped."""
-        assert self.interpreter(name) == python_of(self._source), f"{name} is not old"
+        self.gone_back -= {name}
+        self._exchange(name, python_of(self._source), sys.executable)
+
+    def go_back(self, name: str) -> None:
+        """Undo `replace`."""
+        self.gone_back |= {name}
+        self._exchange(name, sys.executable, python_of(self._source))
+
+    def _exchange(self, name: str, before: str, after: str) -> None:
+        assert self.interpreter(name) == before, f"{name} does not run {before}"
         self.terminate(name, STOP_S)
         self.restart(name)
         self.wait_process_ready(name, STEP_S)
-        assert self.interpreter(name) == sys.executable, f"{name} is not new"
+        assert self.interpreter(name) == after, f"{name} does not run {after}"
         if self.process(name)["role"] == "storagenode":
             self.wait_for_replicas()
 
