@@ -28,8 +28,8 @@ from tests.upgrade.rolling import ORDER
 pytestmark = pytest.mark.timeout(1200)
 
 FEW = {f"item {n}": n for n in range(20)}
-MANY = {f"item {n}": n for n in range(3000)}
-"""Far more than a node copies at once after its start."""
+MANY = {f"item {n}": n for n in range(12_000)}
+"""Each restart or new leader copies a page of 500 at once, whatever the rate. These outlast many of them."""
 
 
 @pytest.fixture(scope="module")
