@@ -500,9 +500,9 @@ class LevelEngine(PlainEngine):
         self._flushes = [flush, *(each for each in self._flushes if each.is_alive())]
         flush.start()
         # That returns late, but LevelDB deletes a log as soon as all that was in it is in synced files.
-        while any(each.exists() for each in logs):
+        while any(map(system.exists, logs)):
             flush.join(FLUSH_POLL_S)
-            if not flush.is_alive() and any(each.exists() for each in logs):
+            if not flush.is_alive() and any(map(system.exists, logs)):
                 # The flush reports no error. After one, LevelDB refuses every later write or, if it could not even
                 # begin a new log, has everything in its logs, which this write syncs.
                 self.write((), sync=True)

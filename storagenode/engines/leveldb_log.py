@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from runtime.system import list_files
+from runtime.system import exists, list_files
 
 BLOCK_BYTES = 32 << 10
 HEADER = struct.Struct("<IHB")
@@ -198,7 +198,7 @@ def first_log(directory: Path) -> int:
     # LevelDB would go on at the next block. But zeros to the end are a last record whose sync has failed.
     if any(data[(whole // BLOCK_BYTES + 1) * BLOCK_BYTES :]):
         raise OldManifest(f"{name} is damaged at {whole}")
-    if number and not (directory / f"{number:06d}.log").exists():
+    if number and not exists(directory / f"{number:06d}.log"):
         raise OldManifest(f"{name} is not the newest: log {number} is gone")
     if not number and tables:
         raise OldManifest(f"{name} lists nothing, but there are tables")

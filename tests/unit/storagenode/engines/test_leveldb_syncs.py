@@ -5,11 +5,12 @@ import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from runtime import system
-from storagenode.engines import leveldb_engine
+from storagenode.engines import leveldb_engine, leveldb_log
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
 
@@ -99,3 +100,22 @@ def test_a_start_relies_on_no_log_or_manifest_whose_sync_may_have_failed(tmp_pat
     with closing(LevelEngine(path)) as engine:
         assert not any(each.exists() for each in old)
         assert (engine.get(b"flushed"), engine.get(b"logged")) == (b"1", b"2")
+
+
+def test_a_log_that_cannot_be_looked_at_is_neither_flushed_nor_lost(tmp_path, monkeypatch):
+    stat = os.stat
+
+    def failing(path, **options):
+        if str(path).endswith(".log"):
+            raise OSError(errno.ENOMEM, "the look has failed")
+        return stat(path, **options)
+
+    with closing(LevelEngine(tmp_path)) as engine:
+        engine.write([(b"logged", b"1")])
+        monkeypatch.setattr(os, "stat", failing)
+        # As from Python 3.14 on.
+        monkeypatch.setattr(Path, "exists", lambda path: os.path.exists(path))
+        with pytest.raises(OSError, match="the look has failed"):
+            engine.make_durable()
+    with pytest.raises(OSError, match="the look has failed"):
+        leveldb_log.first_log(tmp_path)
