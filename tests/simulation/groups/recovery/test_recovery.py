@@ -63,7 +63,7 @@ def test_a_survivor_gives_up_the_keys_that_others_have_also_across_a_crash(tmp_p
 
 
 def test_a_reader_that_is_past_the_end_of_a_cut_shard_is_at_its_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(restarts, "FILLER_RECORDS", 1)
+    monkeypatch.setattr(restarts, "FILLER_RECORDS", 2)  # a single one is the filler of a split
     with calm_cluster(tmp_path, 0.001) as (world, cluster):
         world.run(1.0)
         create(cluster, "songs")
