@@ -166,11 +166,15 @@ class _Evidence:
         return UP_TO_DATE, _hindrance(proof)
 
     def refusers(self, region: str) -> list[str]:
-        """Return the members whose repair has stopped at an old item of a region."""
+        """Return the members whose repair has stopped at an old item of a region.
+
+        One in another epoch does not count: it may not have heard yet that those items are admitted.
+        """
         return [
             name
             for name, proof in sorted(self.proofs.items())
-            if any(each.region == region and each.is_refused for each in proof.sources)
+            if proof.epoch == self.proofs.get(self._replication.region, proof).epoch
+            and any(each.region == region and each.is_refused for each in proof.sources)
         ]
 
     def _yet_to_pull(self, region: str) -> list[str]:

@@ -179,6 +179,8 @@ def test_once_deletions_are_forgotten_the_others_must_have_pulled_from_a_replica
         show_state(regions.verdicts()[1])
         == "unproven: it has items that c may have deleted and forgotten"
     )
+    regions.answers["c"].epoch = b"before the items were admitted"
+    assert not any(each.is_refused or each.is_proven for each in regions.verdicts())
 
 
 def test_a_replica_with_a_partition_that_began_empty_is_filling_or_stranded():
