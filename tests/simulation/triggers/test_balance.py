@@ -187,9 +187,8 @@ def test_changes_that_other_lanes_have_passed_are_counted_once(
         scene.wait(RETENTION_S / 2 + 2 if is_partly_kept else GONE_S)
         scene.switch(is_on=True)
         await_balance(scene, BEGUN + 2 + is_partly_kept, 2, 2 - is_partly_kept, 0)
-        scene.until(
-            lambda: scene.target.reports, "not-reported"
-        )  # the loss was counted while it was disabled
+        # The loss was counted while the mapping was disabled, so its report can come later.
+        scene.until(lambda: scene.target.reports, "not-reported")
         scene.wait(5.0)
         assert [each["batchSize"] for each in scene.target.reports] == [2 - is_partly_kept]
 
