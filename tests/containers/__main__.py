@@ -145,8 +145,8 @@ def rotate_master_key(project: "Project") -> None:
     project.secrets("run", "quorate", "auth", "remove-master-key", "master.key", old)
 
 
-def try_beside(project: "Project", image: str) -> None:
-    """What applications see of a first script, an upgrade to `image`, and a night's pause."""
+def try_beside(project: "Project", image: str) -> str:
+    """What applications see of a first script and an upgrade to `image`; the digest of a table that is kept."""
     with beside(project.cluster, image) as inside:
         step("boto3 works", lambda: inside.run("smoke.py", ENDPOINT, "fresh", "smoke")[:0])
         step("nobody else gets in", lambda: inside.run("callers.py", "strangers", ENDPOINT))
@@ -171,6 +171,11 @@ def try_beside(project: "Project", image: str) -> None:
         total = report.total()
         assert not total["failed"], "requests failed in spite of the SDK's repeats"
         assert not total["lost"], "acknowledged and gone"
+    return before
+
+
+def try_night(project: "Project", image: str, before: str) -> None:
+    """Stop and start everything. This comes last, because time to live then pauses for five minutes."""
 
     def pause() -> str:
         project.compose("down")
@@ -292,8 +297,9 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
                 )
                 step("the cluster is up", project.up)
                 project.secrets("save")
-                try_beside(project, next_image)
+                kept = try_beside(project, next_image)
                 status = try_cluster(project, options)
+                try_night(project, next_image, kept)
         return status
     finally:
         images = [image, earlier_image, f"{image.partition(':')[0]}:next"]

@@ -15,7 +15,7 @@ from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
 from proto.dynamodb_pb2 import HelloRequest, ScanRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import CHANNEL_OPTIONS, Client, Credentials, bearer_token
-from quorate.errors import ValidationException
+from quorate.errors import ResourceNotFoundException
 from runtime import durable
 from runtime.process.key_files import KeyPair, read_access_key
 from tests.cluster.harness import ROOT, running_cluster, wait_until
@@ -160,5 +160,5 @@ def test_a_cluster_moves_with_whole_transactions_and_its_users(tmp_path):
             stub.Scan(ScanRequest(table_name="debits"), metadata=old_bearer)
         # Positions in the old stream would skip records of the new one.
         watcher = stack.enter_context(Client(new.grpc, root_key))
-        with pytest.raises(ValidationException, match="of another stream"):
+        with pytest.raises(ResourceNotFoundException, match="Stream"):
             stack.enter_context(watcher.watch("debits", resume_token=resume_token))

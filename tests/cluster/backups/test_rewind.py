@@ -113,6 +113,8 @@ def test_another_region_follows(tmp_path):
 
         wait_until(are_right, TIMEOUT_S, "both regions have the items", 0.2)
         before, model.written = now(), bad_writes(model, 40, random.Random(1))
+        # Another region's writes just after the time would be unproven, so the manual asks for this distance.
+        wait_until(lambda: float(now()) > float(before) + 10, TIMEOUT_S, "ten seconds", 0.5)
         Model(there, "orders", 100).write(model.written)
         wait_until(are_right, TIMEOUT_S, "both regions are spoiled", 0.2)
         assert sum(rewind(model, "--to", before, "--yes")["counts"].values()) == 40
