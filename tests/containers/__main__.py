@@ -313,7 +313,7 @@ def try_earlier(project: Project, image: str) -> None:
     step("the earlier cluster is up", project.up)
     project.content = load(COMPOSE_FILE)
     project.secrets("save")
-    try_beside(project, image)
+    try_night(project, image, try_beside(project, image))
     print("verdict: the cluster was upgraded under load, and has all its data")
 
 
