@@ -314,7 +314,8 @@ def test_the_service_monitor_labels_targets_as_the_scrape_configuration_does():
     ] == [
         (rule["source_labels"], rule.get("target_label"), rule.get("regex"))
         for rule in config["relabel_configs"]
-        if rule.get("action") != "keep"
+        # Prometheus's operator adds the label `namespace` to the targets of every ServiceMonitor.
+        if rule.get("action") != "keep" and rule["target_label"] != "namespace"
     ]
     assert '"watch"' in json.dumps(objects["NetworkPolicy/prometheus-to-metrics"])
 
