@@ -315,7 +315,7 @@ def test_the_service_monitor_labels_targets_as_the_scrape_configuration_does():
         (rule["source_labels"], rule.get("target_label"), rule.get("regex"))
         for rule in config["relabel_configs"]
         # Prometheus's operator adds the label `namespace` to the targets of every ServiceMonitor.
-        if rule.get("action") != "keep" and rule["target_label"] != "namespace"
+        if rule.get("action") != "keep" and rule.get("target_label") != "namespace"
     ]
     assert '"watch"' in json.dumps(objects["NetworkPolicy/prometheus-to-metrics"])
 
