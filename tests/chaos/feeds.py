@@ -12,13 +12,15 @@ from tests.chaos.item_checks import changed_values
 from tests.chaos.stream_checks import StreamLedger, overdue
 from tests.chaos.stream_reader import ReaderThread
 from tests.chaos.tables import INDEXES, ChaosTable
-from tests.cluster.harness import LocalCluster
+from tests.cluster.harness import LocalCluster, http_get
 from tests.cluster.linearizability import Operation
 from tests.cluster.workload import Answer, WireClient
 
 SETTLED_S = 60.0
 """After this time without writes, what is still different is wrong."""
 OVERDUE_S = 5.0
+PAUSE_S = 300.0
+"""By the manual, time to live deletes nothing for so long after a cold start. No longer pause is excused."""
 POLL_INTERVAL_S = 0.05
 SHOWN_MAX = 5
 
@@ -91,6 +93,8 @@ class FeedChecks:
                 items = {item["pk"]["S"]: item for item in scan(client, self._table.name)}
                 wrong = {"stream": self.ledger.differences(items) or self.ledger.untold(histories)}
                 wrong["expiry"] = overdue(items, time.time() - overdue_s)
+                if wrong["expiry"] and self._is_paused():
+                    wrong["expiry"] = overdue(items, time.time() - overdue_s - PAUSE_S)
                 wrong["items"] = changed_values(self.final_at(time.time()), items)
                 for index in INDEXES:
                     if index.name in open_checks:
@@ -110,6 +114,10 @@ class FeedChecks:
             if len(wrong[name]) > SHOWN_MAX:
                 found.append(f"{name}: {len(wrong[name]) - SHOWN_MAX} more")
         return found
+
+    def _is_paused(self) -> bool:
+        pages = (http_get(each["metrics"])[1] for each in self._cluster.processes("storagenode"))
+        return any("\nquorate_deletions_paused 1" in page for page in pages)
 
 
 def scan(client: WireClient, table: str, index: str = "") -> list[Item]:

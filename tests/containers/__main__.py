@@ -175,7 +175,7 @@ def try_beside(project: "Project", image: str) -> str:
 
 
 def try_night(project: "Project", image: str, before: str) -> None:
-    """Stop and start everything. This comes last, because time to live then pauses for five minutes."""
+    """Stop and start everything. This comes last, so that time to live runs during the faults."""
 
     def pause() -> str:
         project.compose("down")
