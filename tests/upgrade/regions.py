@@ -108,9 +108,9 @@ class Region(UpgradedCluster):
     def states(self, table):
         """Return what `quorate regions` says of each replica of a table, by region."""
         ran = quorate("regions", "--json", "--data-dir", str(self.data_dir))
-        verdicts = (
-            each for region in json.loads(ran.stdout or "[]") for each in region["verdicts"]
-        )
+        shown = json.loads(ran.stdout or "[]")
+        regions = shown if isinstance(shown, list) else []  # else an error: the admin is starting
+        verdicts = (each for region in regions for each in region["verdicts"])
         return {each["region"]: each["state"] for each in verdicts if each["table_name"] == table}
 
 

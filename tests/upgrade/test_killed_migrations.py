@@ -80,9 +80,18 @@ def test_a_half_installed_staging_file(tmp_path, kills):
     assert kills()[STAGING] > 4
 
 
-def test_two_regions(tmp_path, monkeypatch, kills):
+@pytest.fixture
+def regions(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORATE_MASTER_KEY", MASTER_KEY)
-    regions = PatientRegion(tmp_path, A, ROOT, *THREE_NODES), PatientRegion(tmp_path, B, ROOT)
+    return PatientRegion(tmp_path, A, ROOT, *THREE_NODES), PatientRegion(tmp_path, B, ROOT)
+
+
+def test_a_restored_region(tmp_path, regions, kills):
+    test_stored_regions.test_a_restored_copy_from_0_x_brings_no_item_back(tmp_path, regions)
+    assert CATALOG in kills()
+
+
+def test_two_regions(tmp_path, regions, kills):
     test_stored_regions.test_both_regions_end_with_what_the_clients_wrote(
         tmp_path, regions, test_stored_regions.LAST_OF_0_X
     )
