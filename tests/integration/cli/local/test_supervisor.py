@@ -37,7 +37,7 @@ if name in os.environ.get("HOPELESS", "").split(",") or os.path.exists(f"{name}.
     print("12:00:00.000 INFO    x.y: good bye", file=sys.stderr)
     sys.exit(78)
 starts = open(os.environ["STARTED"]).read().split().count(name)
-if name == "storage-az1-0" and starts <= int(os.environ.get("DISK_ERRORS", 0)):
+if name == "storage-az1-0" and 0 < starts <= int(os.environ.get("DISK_ERRORS", 0)):
     print("12:00:00.000 CRITICAL x.y: cannot start: the disk is full", file=sys.stderr)
     sys.exit(74)
 if name in os.environ.get("KILLED", "").split(","):
