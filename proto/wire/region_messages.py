@@ -186,7 +186,7 @@ class SentTo(msgspec.Struct, array_like=True, gc=False, frozen=True):
         passed: Time stamp, microseconds: every version up to there was sent, and none comes any more.
         since: Unused; it keeps its place in stored states.
         replica_id: The id of the region's replica. It is 0 until the table is migrated, and nothing is sent.
-        skipped_us: When changes were last dropped unsent in the present epoch; 0 if none were. The next epoch's
+        skipped_us: About when changes were last dropped unsent in this epoch; 0 if none were. The next epoch's
             repair brings them.
     """
 

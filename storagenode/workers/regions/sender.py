@@ -349,7 +349,9 @@ class _Sender:
         """Record a position with the mark that changes were skipped, and return when the log has that."""
 
         def skipped(sent: SentTo, now_ms: int) -> SentTo:
-            return replace(sent, position=position, skipped_us=now_ms * 1000)
+            # The admin requests one repair for each value. After a clock was ahead, stamps stand nearly still, so
+            # the position tells two skips apart.
+            return replace(sent, position=position, skipped_us=now_ms * 1000 + position)
 
         while self.is_wanted:
             sent = self._recorded(self.replica.feed)

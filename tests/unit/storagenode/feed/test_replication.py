@@ -414,3 +414,19 @@ def test_a_refused_item_is_logged_as_skipped_and_holds_up_no_other(is_refused):
         await sending.end()
 
     run(work)
+
+
+def test_two_skips_within_a_millisecond_ask_for_two_repairs():
+    async def work():
+        sending, marks = Sending(backlog_max=0), []
+        replica = sending.here.replica
+        for name in "ab":
+            sending.here.written(put(name, 1))
+            await sending.until(sending.has_noted)
+            marks.append((replica.timestamp // 1000, replica.feed.sent_to(THERE).skipped_us))
+        (first_ms, first), (second_ms, second) = marks
+        assert first_ms == second_ms
+        assert 0 < first < second
+        await sending.end()
+
+    run(work)
