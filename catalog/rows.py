@@ -109,7 +109,7 @@ routers under its name; this region's may be among them.
 TIMED_SHARD_IDS: Final = "timed_shard_ids"
 """The setting whose `from_ms` is the time from which new shards have their time in their ids. It never changes."""
 
-FORMAT: Final = 3
+FORMAT: Final = 4
 """The row format that this release reads and writes."""
 
 StreamStatus: TypeAlias = Literal["ENABLING", "ENABLED", "DISABLING", "DISABLED"]

@@ -131,6 +131,10 @@ def table_attributes(row: TableDescription) -> Item:
         # Its items may be in another cluster. And no writer may drop the former ids, because without those
         # a table that has just become regional looks like one whose catalog has gone back.
         item["format"] = number(3)
+    if row.key_schema.secret:
+        item["format"] = number(
+            4
+        )  # a router without the secret would look for items in the wrong places
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:
@@ -171,6 +175,8 @@ def key_schema_item(schema: KeySchema) -> dict[str, Any]:
     }
     if schema.sort_name is not None and schema.sort_type is not None:
         keys |= {"sort_name": text(schema.sort_name), "sort_type": text(schema.sort_type)}
+    if schema.secret:
+        keys["secret"] = text(schema.secret.hex())
     return {"M": keys}
 
 
@@ -307,6 +313,7 @@ def parse_key_schema(keys: Mapping[str, Mapping[str, Any]]) -> KeySchema:
         keys["partition_type"]["S"],
         keys["sort_name"]["S"] if "sort_name" in keys else None,
         keys["sort_type"]["S"] if "sort_type" in keys else None,
+        bytes.fromhex(keys["secret"]["S"]) if "secret" in keys else b"",
     )
 
 

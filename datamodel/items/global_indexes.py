@@ -4,13 +4,16 @@ An index is a keyspace of its own (`key_encoding.table_range(table_id, number)`)
 holds an entry for every item that has all of its key attributes with their types (it is sparse). An entry is an
 item by itself: it has a body and a size.
 
-    entry key = keyspace · hash · partition values · sort values · key of the item in its table
-    hash      = first 8 bytes of MD5(the partition values as they are written here)
-    value     = bytes with 0x00 written as 0x00 0xFF, then 0x00 0x01
-    item key  = that of the table's keyspace, without keyspace and hash
+    entry key   = keyspace · hash · rest · 0x00 0x01 · sort values · item digest
+    hash, rest  = as in `key_encoding`, of the partition values
+    value       = bytes with 0x00 written as 0x00 0xFF, then 0x00 0x01
+    item digest = the keyed digest of 0x00 0x00 and the item's key behind its keyspace. No value begins like that
 
-A key of several attributes is ordered by the first, then the second, and so on. The item's own key makes an entry's
+A key of several attributes is ordered by the first, then the second, and so on. The item digest makes an entry's
 key unique: index keys need not be. These bytes are stored: no part of the grammar may change.
+
+In a table with plain keys, an entry's key is keyspace · hash · partition values · sort values · the item's key
+behind its hash.
 
 A vector index is a global index with one partition key attribute or none, and no sort key (`vectors`).
 
@@ -30,9 +33,11 @@ from datamodel.items.key_encoding import (
     KEYSPACE_SIZE,
     KeySchema,
     SortCondition,
+    digest_prefix,
     escaped,
     key_bytes,
-    key_head,
+    keyed_digest,
+    plain_head,
     sort_key_range,
     table_range,
 )
@@ -159,6 +164,8 @@ def index_entry_key(
     sort_keys: Sequence[KeyAttribute],
     item: Mapping[str, AttributeValue],
     item_key: bytes,
+    *,
+    secret: bytes,
 ) -> bytes | None:
     """Where an item's entry lies; None if the item is not in the index.
 
@@ -169,13 +176,23 @@ def index_entry_key(
         sort_keys: The index's sort key attributes.
         item: The item, or the part of it that has the index's keys.
         item_key: Its keyspace key.
+        secret: That of the table's key schema.
     """
     partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
     sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
     if partition is None or sort is None:
         return None
-    own = item_key[KEYSPACE_SIZE + HASH_SIZE :]
-    return b"".join((key_head(table_id, number, partition), partition, sort, own))
+    if secret:
+        own = keyed_digest(secret, number, b"\0\0" + item_key[KEYSPACE_SIZE:])
+    else:
+        own = item_key[KEYSPACE_SIZE + HASH_SIZE :]
+    return b"".join((_prefix(table_id, number, secret, partition), sort, own))
+
+
+def _prefix(table_id: int, number: int, secret: bytes, partition: bytes) -> bytes:
+    if secret:
+        return digest_prefix(table_id, number, secret, partition)
+    return plain_head(table_id, number, partition) + partition
 
 
 def item_key_of_index_entry(entry_key: bytes, attributes: int) -> bytes | None:
@@ -209,17 +226,19 @@ def _behind_value(key: bytes, at: int) -> int:
     return -1
 
 
-def index_prefix(table_id: int, number: int, partition_values: Sequence[AttributeValue]) -> bytes:
+def index_prefix(
+    table_id: int, number: int, partition_values: Sequence[AttributeValue], *, secret: bytes
+) -> bytes:
     """What the keys of all entries with these partition values begin with, and no other keys do."""
     written = b"".join(escaped(key_bytes(value)) for value in partition_values)
-    return key_head(table_id, number, written) + written
+    return _prefix(table_id, number, secret, written)
 
 
 def searched_range(
-    table_id: int, number: int, hash_values: Sequence[AttributeValue]
+    table_id: int, number: int, hash_values: Sequence[AttributeValue], *, secret: bytes
 ) -> tuple[bytes, bytes]:
     """Return the range of a vector index's entries with this HASH value, or of all if it has no such attribute."""
-    prefix = index_prefix(table_id, number, hash_values)
+    prefix = index_prefix(table_id, number, hash_values, secret=secret)
     # The prefix ends in an end mark, or in the hash of nothing, so its last byte can be raised.
     return prefix, prefix[:-1] + bytes([prefix[-1] + 1])
 
@@ -230,6 +249,8 @@ def index_collection_range(
     partition_values: Sequence[AttributeValue],
     equal: Sequence[AttributeValue] = (),
     condition: SortCondition | None = None,
+    *,
+    secret: bytes,
 ) -> tuple[bytes, bytes]:
     """The range of the entries with these partition values whose sort key attributes meet the condition, exactly.
 
@@ -239,11 +260,12 @@ def index_collection_range(
         partition_values: One of each partition key attribute.
         equal: Values of the first sort key attributes, which entries must have.
         condition: Term for the sort key attribute after those, None if there is none.
+        secret: That of the table's key schema.
 
     Returns:
         [start, end); start equal to end where nothing can meet the condition.
     """
-    prefix = index_prefix(table_id, number, partition_values)
+    prefix = index_prefix(table_id, number, partition_values, secret=secret)
     for value in equal:
         prefix += escaped(key_bytes(value))
     end = prefix[:-2] + _BEHIND

@@ -1,10 +1,11 @@
 r"""Keys: a key schema and an item's key attributes to bytes whose order is the order of items.
 
-    key           = keyspace · hash · partition key · part · sort key            an item
-                  | keyspace · hash · partition key · part · index sort key · sort key     a local index's entry
+    key           = keyspace · hash · rest · part · sort key                     an item
+                  | keyspace · hash · rest · part · index sort key · sort key    a local index's entry
     keyspace      = table id u64 · index u16       big-endian; index 0 is the table itself with its local indexes
-    hash          = first 8 bytes of MD5(the partition key's bytes, before escaping)
-    partition key = bytes with 0x00 written as 0x00 0xFF
+    digest        = 16 bytes of BLAKE2b(index u16 · the partition key's bytes), keyed with the table's secret
+    hash          = the first 8 bytes of the digest
+    rest          = its other 8 bytes, with 0x00 written as 0x00 0xFF
     part          = 0x00 0x01 items · 0x00 0x02 to 0x00 0x06 local indexes 1 to 5 · 0x00 0x7F the collection's size
     index sort key= bytes with 0x00 written as 0x00 0xFF, then 0x00 0x01
     sort key      = bytes as they are; nothing where the schema has no sort key
@@ -20,15 +21,20 @@ its id is not in the key. These bytes are stored: no part of the grammar may cha
 Ranges are (start, end) with start included and end excluded; neighbouring ranges share their bound, so that
 no key is between them or in both.
 
-MD5 spreads keys evenly and is the same everywhere and for ever; it protects nothing here. The texts of the
-checks are as observed on the service.
+Without the secret, the digest neither gives the partition key away nor confirms a guess. The table id is not in
+it, so a replica in another region and a restored table have the same keys behind their keyspaces.
+
+A schema without a secret has *plain keys*: the hash is the first 8 bytes of the partition key's MD5, and the rest
+is the partition key itself. The catalog has them, since it holds the secrets. So do the other system tables, and
+tables that are not converted yet.
+
+The texts of the checks are as observed on the service.
 """
 
-import hashlib
 import struct
 from base64 import b64encode
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, field
+from hashlib import blake2b, md5
 from typing import Final, Literal, TypeAlias
 
 from datamodel.errors import ValidationError
@@ -37,13 +43,14 @@ from datamodel.items.items import Item, ReadOnlyItem
 from datamodel.items.numbers import decode_number, encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
-_md5: Final = partial(hashlib.md5, usedforsecurity=False)
-
 KeyType: TypeAlias = Literal["S", "N", "B"]
 SortOperator: TypeAlias = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
 
 HASH_SIZE: Final = 8
 KEYSPACE_SIZE: Final = 10
+SECRET_SIZE: Final = 32
+DIGEST_SIZE: Final = 16
+"""Among a trillion partition keys, two share a digest with a chance below 1 in 10^14."""
 
 _HASH_SPACE: Final = 1 << (8 * HASH_SIZE)
 _HASHED_SIZE: Final = KEYSPACE_SIZE + HASH_SIZE
@@ -81,12 +88,14 @@ class KeySchema:
         partition_type: S, N or B.
         sort_name: Name of the sort key, None where there is none.
         sort_type: S, N or B, None where there is no sort key.
+        secret: The key of the table's digests; empty for plain keys. No client may see it.
     """
 
     partition_name: str
     partition_type: str
     sort_name: str | None = None
     sort_type: str | None = None
+    secret: bytes = field(default=b"", repr=False)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -128,7 +137,8 @@ def encode_key(table_id: int, schema: KeySchema, key: ReadOnlyItem, index: int =
 
 
 def decode_key(schema: KeySchema, key: bytes) -> Item:
-    """The key attributes of an item, from its key without the keyspace."""
+    """The key attributes of an item, from its plain key without the keyspace."""
+    assert not schema.secret, "a digest cannot be read back"
     partition, _, sort = key[HASH_SIZE:].partition(_TERMINATOR)
     found = {
         schema.partition_name: _key_value(
@@ -173,20 +183,36 @@ def _keyspace_prefix(table_id: int, index: int) -> bytes:
     return (table_id << 16 | index).to_bytes(KEYSPACE_SIZE, "big")
 
 
-def key_head(table_id: int, index: int, hashed: bytes) -> bytes:
-    """Return the beginning of a key: its keyspace, and the hash of these bytes."""
-    return _pack_head(table_id, index, _md5(hashed).digest())
+def keyed_digest(secret: bytes, index: int, raw: bytes) -> bytes:
+    """Return the digest of bytes in a keyspace. Equal values in a table and in its indexes get unrelated ones."""
+    return blake2b(index.to_bytes(2) + raw, key=secret, digest_size=DIGEST_SIZE).digest()
+
+
+def digest_prefix(table_id: int, index: int, secret: bytes, raw: bytes) -> bytes:
+    """Return what the keys with this partition key begin with, up to the mark of the items' part."""
+    digest = keyed_digest(secret, index, raw)
+    # The format cuts the hash from the digest.
+    return _pack_head(table_id, index, digest) + escaped(digest[HASH_SIZE:])
+
+
+def plain_head(table_id: int, index: int, raw: bytes) -> bytes:
+    """Return the beginning of a plain key: its keyspace, and the hash of these bytes."""
+    return _pack_head(table_id, index, md5(raw, usedforsecurity=False).digest())
+
+
+def partition_prefix(table_id: int, secret: bytes, raw: bytes, index: int = 0) -> bytes:
+    """What the keys of all items whose partition key has these bytes begin with, and no other keys do."""
+    if secret:
+        return digest_prefix(table_id, index, secret, raw)
+    return plain_head(table_id, index, raw) + escaped(raw)
 
 
 def _collection_prefix(
     table_id: int, schema: KeySchema, partition_value: AttributeValue, index: int
 ) -> bytes:
-    """What the keys of all items with this partition key begin with, and no other keys do."""
     text = partition_value.get("S")  # as most are
     raw = key_bytes(partition_value) if text is None else text.encode()
-    # (`_keyspace_prefix` and `escaped` in one step: every request comes by here. The hash is cut by the format.)
-    head = _pack_head(table_id, index, _md5(raw).digest())
-    return head + raw.replace(b"\x00", b"\x00\xff") + _TERMINATOR
+    return partition_prefix(table_id, schema.secret, raw, index)
 
 
 # --- item collections and their local indexes --------------------------------------------------------------

@@ -9,7 +9,7 @@ indexes (2,048 bytes there), that of an empty one in a query from an error repor
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from datamodel.errors import ValidationError
@@ -45,7 +45,7 @@ class LocalIndex:
 
     def schema(self, table: KeySchema) -> KeySchema:
         """The index's own key schema."""
-        return KeySchema(table.partition_name, table.partition_type, self.sort_name, self.sort_type)
+        return replace(table, sort_name=self.sort_name, sort_type=self.sort_type)
 
     def projected(self, table: KeySchema) -> frozenset[str] | None:
         """Names of the attributes that entries have; None for all of the item's."""

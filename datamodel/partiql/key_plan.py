@@ -137,7 +137,9 @@ class KeyPlan:
         self, table_id: int, value: AttributeValue, condition: SortCondition | None
     ) -> Range:
         if self._index:
-            return index_collection_range(table_id, self._index, (value,), (), condition)
+            return index_collection_range(
+                table_id, self._index, (value,), (), condition, secret=self._schema.secret
+            )
         return collection_range(table_id, self._schema, value, condition, part=self._part)
 
 

@@ -12,7 +12,7 @@ from datamodel.api.operations import BY_NAME
 from datamodel.errors import DynamoDBError
 from datamodel.expressions import parse_key_expression
 from datamodel.items.items import normalise_item
-from datamodel.items.key_encoding import key_bytes, key_head
+from datamodel.items.key_encoding import key_bytes, partition_prefix
 from router.routing.partition_map import TableEntry
 
 _TABLE_OF_STATEMENT: Final = re.compile(r'\b(?:FROM|INTO|UPDATE)\b\s*(?:"([^"]+)"|(\w+))', re.I)
@@ -46,7 +46,7 @@ def partition_of(operation: str, request: Any, entry: TableEntry) -> Hashable:
         raw = key_bytes(normalise_item({"key": value})[0]["key"])
     except (DynamoDBError, LookupError, AttributeError, TypeError):  # a member is wrong or missing
         return None
-    return entry.group_of(key_head(entry.table_id, 0, raw))
+    return entry.group_of(partition_prefix(entry.table_id, entry.schema.secret, raw))
 
 
 def _partition_value(operation: str, request: Any, name: str) -> object:

@@ -221,5 +221,8 @@ def note_written(
         if usage is not None and usage.tally is not None and usage.tally.accessed is not None:
             index = entry.global_indexes[number]
             keys = index.partition_keys, index.sort_keys
-            if (found := index_entry_key(entry.table_id, number, *keys, item, key)) is not None:
+            found = index_entry_key(
+                entry.table_id, number, *keys, item, key, secret=entry.schema.secret
+            )
+            if found is not None:
                 usage.tally.accessed[WRITE_WEIGHT * consumed].append(found)

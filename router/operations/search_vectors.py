@@ -183,7 +183,9 @@ class _Search:
         hash_values = [wanted[name] for name in index.key_names]
         self._vector, self._wanted = vector, wanted
         self._entry = entry
-        self._left = deque([searched_range(entry.table_id, index.number, hash_values)])
+        self._left = deque(
+            [searched_range(entry.table_id, index.number, hash_values, secret=entry.schema.secret)]
+        )
         self._in_flight = 0
         self._in_flight_max = IN_FLIGHT_MAX
         self._is_map_stale = False

@@ -127,7 +127,7 @@ def _global_target(entry: TableEntry, index: GlobalIndex) -> ReadTarget:
     return ReadTarget(
         ITEMS_PART,
         index.name,
-        KeySchema(partition_name, partition_type, sort_name, sort_type),
+        KeySchema(partition_name, partition_type, sort_name, sort_type, entry.schema.secret),
         tuple(dict.fromkeys((*entry.schema.names, *index.key_names))),
         index.projected(entry.schema),
         index,
@@ -285,7 +285,13 @@ def encode_position(entry: TableEntry, target: ReadTarget, start_key: Item) -> b
     index = target.global_index
     if index is not None:
         position = index_entry_key(
-            entry.table_id, index.number, index.partition_keys, index.sort_keys, start_key, key
+            entry.table_id,
+            index.number,
+            index.partition_keys,
+            index.sort_keys,
+            start_key,
+            key,
+            secret=entry.schema.secret,
         )
         assert position is not None, "checked start keys can be entries"
         return position

@@ -106,6 +106,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
             partition_values,
             index_condition.equal,
             index_condition.sort,
+            secret=entry.schema.secret,
         )
         has_sort_condition = index_condition.has_sort_condition
     if start_key is not None:

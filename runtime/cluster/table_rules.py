@@ -53,6 +53,7 @@ def global_index_rules(table: TableDescription) -> list[GlobalIndexRule]:
                 None if projected is None else sorted(projected),
                 index.is_added,
                 index.vector,
+                table.key_schema.secret,
             )
         )
     return rules

@@ -96,7 +96,7 @@ def markers(table_id: int, partitions: int) -> list[Item]:
             return {kind: f"marker-{n}" if kind == "S" else str(-1_000_000_000 - n)}
 
         def key_of(n: int, number: int = number, value_of: Any = value_of) -> bytes:
-            return index_prefix(table_id, number, [value_of(n)])
+            return index_prefix(table_id, number, [value_of(n)], secret=b"")
 
         found = first_in_each(partition_bounds(table_id, partitions, number), key_of)
         targets.append([(name, value_of(n)) for n in found])

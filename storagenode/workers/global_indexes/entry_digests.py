@@ -52,7 +52,13 @@ def expected_entry(
 ) -> tuple[bytes, bytes] | None:
     """Key and digest of the entry that an item must have in an index; None if it must have none."""
     key = index_entry_key(
-        table_id, rule.number, rule.partition_keys, rule.sort_keys, item, item_key
+        table_id,
+        rule.number,
+        rule.partition_keys,
+        rule.sort_keys,
+        item,
+        item_key,
+        secret=rule.secret,
     )
     if key is None or (entry := entry_of(item, rule.attributes, rule.vector)) is None:
         return None

@@ -162,5 +162,7 @@ def _items_of(address: str, partition: control_pb2.Partition) -> Iterator[dict[s
             last = msgspec.json.decode(page.last)
             key = encode_key(partition.table_id, KeySchema("pk", "S"), last)
             if index := index_of_key(partition.start):
-                key = index_entry_key(partition.table_id, index, [("pk", "S")], (), last, key)
+                key = index_entry_key(
+                    partition.table_id, index, [("pk", "S")], (), last, key, secret=b""
+                )
             start = key + b"\0"

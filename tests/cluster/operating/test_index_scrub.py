@@ -116,7 +116,9 @@ def harm(engine: Engine) -> None:
     item_key = item_key_of_index_entry(third[0], 1)
     assert item_key is not None
     ghost = decode_item(open_record(third[1])) | {"sk": {"S": "ghost"}}
-    key = index_entry_key(table_id, 1, [("g", "S")], (), ghost, item_key[:-4] + b"ghost")
+    key = index_entry_key(
+        table_id, 1, [("g", "S")], (), ghost, item_key[:-4] + b"ghost", secret=b""
+    )
     assert key is not None
     engine.put(b"d" + key, pack_record(encode_item(ghost), item_size(ghost), 1, 1))
     for key, _ in entries(engine, 3)[:5]:

@@ -200,7 +200,7 @@ def test_markers_go_every_way_between_partitions():
         source = encode_key(table_id, SCHEMA, {"pk": marker["pk"]})
         for number, index in enumerate(INDEXES, 1):
             assert index.entry_of(marker) is not None
-            target = index_prefix(table_id, number, [marker[index.keys[0][0]]])
+            target = index_prefix(table_id, number, [marker[index.keys[0][0]]], secret=b"")
             ways.add(
                 (
                     sum(source >= bound for bound in partition_bounds(table_id, PARTITIONS)),

@@ -455,7 +455,13 @@ def _entries(
     for key, body in items.items():
         item = decode_item(body)
         entry_key = index_entry_key(
-            replica.table_id, rule.number, rule.partition_keys, rule.sort_keys, item, key
+            replica.table_id,
+            rule.number,
+            rule.partition_keys,
+            rule.sort_keys,
+            item,
+            key,
+            secret=rule.secret,
         )
         if entry_key is not None and replica.start <= entry_key < replica.end:
             names = rule.attributes

@@ -111,7 +111,9 @@ def test_a_query_refuses_a_start_key_before_it_looks_at_its_filter(condition, st
 
 def test_the_key_of_the_table_orders_equal_keys_of_an_index():
     entries = {
-        index_entry_key(TABLE_ID, 1, INDEX.partition_keys, (), key(*item, g=7), item_key): item
+        index_entry_key(
+            TABLE_ID, 1, INDEX.partition_keys, (), key(*item, g=7), item_key, secret=b""
+        ): item
         for item_key, item in ITEMS.items()
     }
     whole = covered(plan_query("g = :7", None, IndexName="by_g"), entries)

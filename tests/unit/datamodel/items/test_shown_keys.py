@@ -68,7 +68,7 @@ def test_entries_of_indexes():
     of = table("S", "S", global_indexes=(index,))
     item = {"pk": {"S": "p"}, "sk": {"S": "s"}, "a": {"S": "x"}, "b": {"N": "-7"}, "c": {"S": "z"}}
     own = written(of, item)
-    entry = index_entry_key(256, 3, index.partition_keys, index.sort_keys, item, own)
+    entry = index_entry_key(256, 3, index.partition_keys, index.sort_keys, item, own, secret=b"")
     assert json.loads(shown_key(of, entry)) == {name: item[name] for name in "abc"}
     assert shown_key(replace(of, global_indexes=()), entry) == entry.hex()
     local = encode_entry_key(own, 1, {"S": "elsewhere"})

@@ -65,7 +65,7 @@ def test_an_entry_names_its_item(name, sort):
     item_key = encode_key(TABLE, schema, found)
     for rule in RULES.values():
         parts = rule.partition_keys, rule.sort_keys
-        entry_key = index_entry_key(TABLE, 1, *parts, found, item_key)
+        entry_key = index_entry_key(TABLE, 1, *parts, found, item_key, secret=b"")
         assert item_key_of_index_entry(entry_key, sum(map(len, parts))) == item_key
 
 
@@ -95,7 +95,7 @@ def test_equal_items_have_one_digest_and_others_do_not():
 
 def test_an_item_is_expected_where_the_index_has_it():
     found = item("a", g={"S": "x"}, w={"S": "more"})
-    entry_key = index_entry_key(TABLE, 1, RULE.partition_keys, (), found, key("a"))
+    entry_key = index_entry_key(TABLE, 1, RULE.partition_keys, (), found, key("a"), secret=b"")
     assert expected_entry(TABLE, RULE, key("a"), found) == (
         entry_key, entry_digest(entry_key, found, item_size(found)),
     )  # fmt: skip
