@@ -132,9 +132,8 @@ def table_attributes(row: TableDescription) -> Item:
         # a table that has just become regional looks like one whose catalog has gone back.
         item["format"] = number(3)
     if row.key_schema.secret:
-        item["format"] = number(
-            4
-        )  # a router without the secret would look for items in the wrong places
+        # A router without the secret would look for items in the wrong places.
+        item["format"] = number(4)
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:

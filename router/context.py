@@ -255,7 +255,7 @@ class Services:
         audit_table: The table of the audit trail; empty if there is none.
         throughput: What tables may use.
         change_limits: How often throughput and mode of a table may be changed.
-        random_bytes: Returns that many random bytes, for ids.
+        random_bytes: Returns that many random bytes, for ids and tables' secrets.
         open_channel: Opens a gRPC channel to another region, as `channels.open_channel`.
         answer_bytes_max: The size of the answer budget (`admission/answer_budget.py`).
         authorise: Asked before a table is opened for somebody (`tables`); None: everybody may do everything.

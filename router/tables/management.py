@@ -39,6 +39,7 @@ from runtime.cluster.catalog import (
     insert,
     update,
 )
+from runtime.cluster.new_tables import new_secret, with_secret
 
 _T = TypeVar("_T")
 BillingRequest = TypeVar("BillingRequest", CreateTableInput, UpdateTableInput)
@@ -259,4 +260,6 @@ def new_uuid(call: Call) -> str:
 
 def draft_table(request: CreateTableInput, name: str, call: Call, now: int) -> TableDescription:
     """Return the table that a request asks for, still without its id."""
-    return new_table(request, name, table_id=0, uuid=new_uuid(call), now_ms=now)
+    services = call.services
+    table = new_table(request, name, table_id=0, uuid=new_uuid(call), now_ms=now)
+    return with_secret(table, new_secret(services.random_bytes, is_in_memory=services.is_in_memory))

@@ -5,6 +5,7 @@ An item has `pk` (the day in UTC), `sk` (the time in microseconds and the event'
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -55,7 +56,7 @@ class TrailTable:
                         "expires": {"N": str(int(entry.time_s) + RETENTION_S)},
                     }
                 )
-                key = encode_key(table.table_id, _SCHEMA, item)
+                key = encode_key(table.table_id, table.key_schema, item)
                 action = Action(PUT, key, encode_item(item), size)
                 by_group.setdefault(self._partition(table, key).group, []).append(action)
             for group, actions in by_group.items():
@@ -73,7 +74,9 @@ class TrailTable:
             midnight_s = (since_s // _DAY_S + 1) * _DAY_S
             first = _key(since_s)
             last = _key(until_s) if until_s < midnight_s else first | {"sk": {"S": "24"}}
-            start, end = (encode_key(table.table_id, _SCHEMA, key) for key in (first, last))
+            start, end = (
+                encode_key(table.table_id, table.key_schema, key) for key in (first, last)
+            )
             while start < end:
                 events, start = await self._read_page(table, start, end)
                 if events:
@@ -94,7 +97,7 @@ class TrailTable:
         oldest_s = max(table.created_ms / 1000 - _DAY_S, latest_s - RETENTION_S)
         while day_s // _DAY_S >= oldest_s // _DAY_S:
             start, end = (
-                encode_key(table.table_id, _SCHEMA, _key(day_s) | {"sk": {"S": bound}})
+                encode_key(table.table_id, table.key_schema, _key(day_s) | {"sk": {"S": bound}})
                 for bound in ("0", last or "24")
             )
             while start < end:
@@ -112,7 +115,9 @@ class TrailTable:
                     yield place, item.get("event", {}).get("S", "").encode()
                 end = low
                 if page.last is not None:
-                    end = encode_key(table.table_id, _SCHEMA, msgspec.json.decode(page.last))
+                    end = encode_key(
+                        table.table_id, table.key_schema, msgspec.json.decode(page.last)
+                    )
             day_s, last = day_s - _DAY_S, ""
 
     async def _read_page(
@@ -125,7 +130,9 @@ class TrailTable:
             raise self._failure(page)
         items = msgspec.json.decode(b"[%b]" % page.items)
         if page.last is not None:
-            end = encode_key(table.table_id, _SCHEMA, msgspec.json.decode(page.last)) + b"\0"
+            end = (
+                encode_key(table.table_id, table.key_schema, msgspec.json.decode(page.last)) + b"\0"
+            )
         return [item.get("event", {}).get("S", "") for item in items], end
 
     def _table(self) -> TableDescription:
@@ -136,7 +143,7 @@ class TrailTable:
             )
         if table.is_remote:
             raise OSError(f"table {self._name} is a strong table: make it regional")
-        if table.key_schema != _SCHEMA or table.local_indexes:
+        if replace(table.key_schema, secret=b"") != _SCHEMA or table.local_indexes:
             raise OSError(
                 f"table {self._name} must have the string keys pk and sk, and no local index"
             )

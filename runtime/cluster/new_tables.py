@@ -11,10 +11,25 @@ from catalog.job_kinds import CREATE_TABLE
 from catalog.jobs import new_stream
 from catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.key_encoding import SECRET_SIZE
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 
 ATTEMPTS: Final = 4
 """How often the creation of one of the cluster's own tables is tried while other new tables take its number."""
+
+
+def new_secret(random_bytes: Callable[[int], bytes], *, is_in_memory: bool) -> bytes:
+    """Return the secret of a new table.
+
+    A cluster in memory has no disk to protect. Its tables all get the same secret, so that a Scan has the same
+    order in every run of a user's tests.
+    """
+    return bytes(SECRET_SIZE) if is_in_memory else random_bytes(SECRET_SIZE)
+
+
+def with_secret(table: TableDescription, secret: bytes) -> TableDescription:
+    """Return the table with this secret in its key schema."""
+    return replace(table, key_schema=replace(table.key_schema, secret=secret))
 
 
 def numbered(

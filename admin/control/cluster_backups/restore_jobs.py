@@ -61,7 +61,7 @@ from runtime.access.identities import Identities
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
-from runtime.cluster.new_tables import creation, numbered
+from runtime.cluster.new_tables import creation, numbered, with_secret
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.history.table import HistoryUnavailable
@@ -88,7 +88,7 @@ def draft_of(planned: PlannedTable, now_ms: int) -> TableRow:
     )
     asked = table_request(request, source)
     draft = new_table(asked, planned.name, table_id=0, uuid=planned.uuid, now_ms=now_ms)
-    draft = replace(draft, is_loading=True)
+    draft = replace(with_secret(draft, source.key_schema.secret), is_loading=True)
     return draft if planned.attachments is None else with_first_settings(draft, source)
 
 

@@ -36,7 +36,7 @@ from router.tables.stretch_rows import stretch_cluster
 from runtime.archive.formats import home_in
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.key_gate import check_key
-from runtime.cluster.new_tables import creation
+from runtime.cluster.new_tables import creation, with_secret
 from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.encryption.archived_keys import keyed_object
 from runtime.objects.store import StoreError
@@ -95,7 +95,7 @@ async def restore(
     async def plan() -> WritePlan[tuple[TableDescription, RestoreRow]]:
         source = await find_source()
         asked, now = table_request(request, source.table), now_ms(call)
-        draft = draft_table(asked, name, call, now)
+        draft = with_secret(draft_table(asked, name, call, now), source.table.key_schema.secret)
         # The counter is read first: a restore that begins after that changes it, so none is overlooked.
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
         target = await fetch_table(name, call, left_s(call))
