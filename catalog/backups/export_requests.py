@@ -11,6 +11,7 @@ import msgspec
 
 from catalog.backups.bucket_jobs import check_prefix
 from catalog.backups.exports import ExportRow, Period, read_selection
+from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import ArchiveRow, Moment
 from catalog.backups.times import kept_from_ms, moment_at, restorable
 from catalog.backups.wording import invalid_request, milliseconds, time_text
@@ -140,7 +141,7 @@ def new_export(
         export_id,
         table.name,
         table.uuid,
-        table.key_schema,
+        as_archived(table, archive.window(moment.folder)).key_schema,
         now_ms,
         time_ms,
         moment,

@@ -38,7 +38,7 @@ class ExportRow:
         export_id: The last part of its ARN.
         table_name: The table's name.
         table_uuid: Its TableId.
-        schema: Its key.
+        schema: Its key schema at that time, with the secret.
         started_ms: When the export was asked for.
         time_ms: Its ExportTime, or the end of its period.
         moment: The last state of the table before that time.

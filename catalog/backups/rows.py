@@ -32,12 +32,14 @@ class Window:
         latest_us: The last moment that can be restored; 0 while `earliest_us` is.
         positions: A hash of the partitions' feed positions at `latest_us`. While they stay the same, the store's
             progress holds up to `latest_us` without being written again. Empty if they are not known.
+        plain_table_id: If the window is from before a key conversion, the id that the table had then; else 0.
     """
 
     folder: str
     earliest_us: int = 0
     latest_us: int = 0
     positions: str = ""
+    plain_table_id: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,7 @@ class ArchiveRow:
         trouble: Why the newest window does not move on; empty while it does.
         periods: In the stretch cluster, what each region has set. `period_days` is the longest of them.
         spoiled: The times that cannot be restored because a clock was ahead, the oldest first.
+        successor_id: After a key conversion, the table's new id, whose row offers the windows (`key_conversions`).
     """
 
     table_id: int
@@ -86,6 +89,7 @@ class ArchiveRow:
     version: int = 1
     periods: tuple[RegionPeriod, ...] = ()
     spoiled: tuple[Span, ...] = ()
+    successor_id: int = 0
 
     def window(self, folder: str) -> Window | None:
         """Return the window with this folder, if the row has it."""

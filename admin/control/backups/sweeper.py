@@ -18,6 +18,7 @@ from admin.control.backups.publisher import PROGRESS_KEPT
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.jobs import READS_ARCHIVE
+from catalog.backups.key_conversions import has_only_inherited, inherited
 from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, Window, row_name
 from catalog.backups.times import kept_from_ms
 from catalog.rows import JobRow
@@ -76,7 +77,9 @@ class Sweeper(Reconciler):
         def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
             if new is None:
                 return
-            if old is not None and new.period_days < old.period_days:
+            if old is not None and (
+                new.period_days < old.period_days or _inheritance(new) != _inheritance(old)
+            ):
                 self.schedule.wake()
             # A recovery of the catalog can bring back a row that offers times which a sweep has deleted.
             offers_times = any(window.latest_us for window in new.windows)
@@ -139,7 +142,8 @@ class Sweeper(Reconciler):
         states: dict[int, object] = dict(deleted)
         for row in view.rows(ArchiveRow).values():
             is_there = row.table_id in view.tables_by_id
-            states[row.table_id] = row.period_days, is_there, deleted.get(row.table_id)
+            needed = _inheritance(self._successor(row))
+            states[row.table_id] = row.period_days, is_there, deleted.get(row.table_id), needed
         self._swept = {
             table_id: (at_ms, state)
             for table_id, (at_ms, state) in self._swept.items()
@@ -167,7 +171,8 @@ class Sweeper(Reconciler):
             [backup_key(self._home.folder, each.backup_id) for each in deleted]
         )
         if row is not None:
-            if not row.period_days:
+            # Readers without the catalog need the old table's listing until its successor's is written.
+            if not row.period_days and not has_only_inherited(self._successor(row)):
                 await self._deletes.delete(
                     [listed_key(self._home.folder, row.table_name, row.table_uuid)]
                 )
@@ -178,15 +183,21 @@ class Sweeper(Reconciler):
         table = view.tables_by_id.get(table_id)
         if row is not None and table is None and not row.windows and not self._backups(table_id):
             await self._catalog.write([remove(row)])
-        return row is None or row.period_days > 0 or not row.windows
+        return row is None or row.period_days > 0 or row.successor_id > 0 or not row.windows
+
+    def _successor(self, row: ArchiveRow | None) -> ArchiveRow | None:
+        rows = self._catalog.view.rows(ArchiveRow)
+        return rows.get(row_name(row.successor_id)) if row and row.successor_id else None
 
     def _backups(self, table_id: int) -> list[BackupRow]:
         rows = self._catalog.view.rows(BackupRow).values()
         return [row for row in rows if row.table_id == table_id]
 
     def _is_in_use(self, table_id: int) -> bool:
-        jobs = self._catalog.view.jobs.values()
-        return any(job.args.get(READS_ARCHIVE) == table_id for job in jobs) or any(
+        view = self._catalog.view
+        successor = self._successor(view.rows(ArchiveRow).get(row_name(table_id)))
+        ids = (table_id,) if successor is None else (table_id, successor.table_id)
+        return any(job.args.get(READS_ARCHIVE) in ids for job in view.jobs.values()) or any(
             row.status == "CREATING" for row in self._backups(table_id)
         )
 
@@ -199,8 +210,11 @@ class Sweeper(Reconciler):
         is_there = table is not None and table.table_id == found.table_id
         open_folder = table.archive if table is not None and is_there else ""
         narrowed = narrowed_to_period(found, open_folder, now_ms)
-        # The window of a table that has left the stretch cluster stays until it is older than the period.
-        if not is_there and not (narrowed.periods and narrowed.windows):
+        if found.successor_id:
+            successor = await self._catalog.fetch(ArchiveRow, row_name(found.successor_id))
+            narrowed = replace(found, windows=inherited(successor))
+        elif not is_there and not (narrowed.periods and narrowed.windows):
+            # (The window of a table that has left the stretch cluster stays until it is older than the period.)
             narrowed = replace(narrowed, period_days=0, windows=())
         if narrowed == found:
             return found
@@ -275,6 +289,11 @@ class Sweeper(Reconciler):
                 firsts[group] = min(chosen.name, firsts.get(group, chosen.name))
                 whole.update(each for each, _ in chosen.feeds[1:])
         return {group: name for group, name in firsts.items() if group not in whole}
+
+
+def _inheritance(row: ArchiveRow | None) -> object:
+    """Return a value that changes when a converted table needs less of its old table's objects."""
+    return [each.folder for each in inherited(row)], has_only_inherited(row)
 
 
 def narrowed_to_period(row: ArchiveRow, open_folder: str, now_ms: int) -> ArchiveRow:

@@ -12,6 +12,7 @@ from admin.control.cluster_backups.subjects import (
     verified_ms,
     whole_verified_ms,
 )
+from catalog.backups.key_conversions import KEYS_CONVERTED
 from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from catalog.backups.times import restorable
 from catalog.cluster_backups.omissions import Omission
@@ -45,7 +46,8 @@ def troubled_archives(view: CatalogView, now_ms: int) -> list[admin_pb2.ArchiveS
     return [
         archive_state(row.table_name, row, now_ms)
         for row in sorted(rows, key=lambda row: row.table_name)
-        if row.trouble not in ("", ITEMS_MOVED) and row.table_id in view.tables_by_id
+        if row.trouble not in ("", ITEMS_MOVED, KEYS_CONVERTED)
+        and row.table_id in view.tables_by_id
     ]
 
 

@@ -82,7 +82,8 @@ class StoreReplacement:
             if not backup.cluster_backup:
                 rows[backup.manifest] = backup
         for archive in view.rows(ArchiveRow).values():
-            rows.update((f"{window.folder}/bases/", archive) for window in archive.windows)
+            if archive.period_days:
+                rows.update((f"{window.folder}/bases/", archive) for window in archive.windows)
 
         async def is_there(mark: Landmark) -> bool:
             async with turns:
@@ -107,7 +108,8 @@ class StoreReplacement:
                 if backup is None:
                     return [], None
                 return [update(replace(backup, status="DELETED", version=backup.version + 1))], None
-            archive = await self.catalog.fetch(ArchiveRow, row_name(mark.table_id))
+            assert isinstance(row, ArchiveRow), "a cluster backup is deleted by its service"
+            archive = await self.catalog.fetch(ArchiveRow, row_name(row.table_id))
             if archive is None:
                 return [], None
             # The acting admin opens a new window for a table whose row lacks the open one.
