@@ -24,6 +24,7 @@ from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, JobMetrics, JobRunner, merge_handlers
+from admin.control.key_conversion.composition import KeyConversionFeature
 from admin.control.lease import Lease
 from admin.control.moves.composition import MovesFeature
 from admin.control.nodes import StorageNodes
@@ -321,6 +322,7 @@ class Admin:
             StrongTablesFeature(
                 context, tables, options.stretch_regions, is_one_process=options.is_one_process
             ),
+            KeyConversionFeature(context),
             store_identity,
             self.backups,
             self._cluster_backups,

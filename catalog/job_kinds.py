@@ -118,6 +118,7 @@ MAKE_REGIONAL: Final = _job_kind(
     "make_regional", Step.BEGIN, Step.PLACE, Step.OPEN, Step.COPY, Step.FENCE, Step.CLOSE
 )
 RETIRE_PARTITIONS: Final = _job_kind("retire_partitions", Step.CLOSE)
+CONVERT_KEYS: Final = _job_kind("convert_keys", Step.BEGIN, Step.COPY, Step.FENCE, Step.CLOSE)
 
 JOB_KINDS: Final = {
     kind.name: kind
@@ -144,6 +145,7 @@ JOB_KINDS: Final = {
         MAKE_STRONG,
         MAKE_REGIONAL,
         RETIRE_PARTITIONS,
+        CONVERT_KEYS,
     )
 }
 """Every kind that this release knows, by name."""

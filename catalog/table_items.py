@@ -131,7 +131,11 @@ def table_attributes(row: TableDescription) -> Item:
         # Its items may be in another cluster. And no writer may drop the former ids, because without those
         # a table that has just become regional looks like one whose catalog has gone back.
         item["format"] = number(3)
-    if row.key_schema.secret:
+    if row.converts_to:
+        item["converts_to"] = number(row.converts_to)
+    if row.converted_from:
+        item["converted_from"] = number(row.converted_from)
+    if row.key_schema.secret or row.converts_to:
         # A router without the secret would look for items in the wrong places.
         item["format"] = number(4)
     if row.table_class is not None:
@@ -290,6 +294,8 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         quarantine=_parse_json(item, "quarantine", Quarantine),
         is_fenced="is_fenced" in item,
         is_opened="is_opened" in item,
+        converts_to=integer_or(item, "converts_to", 0),
+        converted_from=integer_or(item, "converted_from", 0),
         former_global_ids=tuple(
             each["S"] for each in item.get("former_global_ids", {"L": ()})["L"]
         ),

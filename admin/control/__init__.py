@@ -9,6 +9,8 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     scrubs/            compares replicas, and indexes with their tables
     regions/           other regions and global tables
     strong_tables/     global tables with strong consistency
+    key_conversion/    gives tables with plain keys a secret
+    conversions/       the copy of a serving table, which those two share
     scaling/           auto scaling
     alarms/            CloudWatch alarms
     backups/           archives, backups, restores, exports and imports of tables

@@ -1,12 +1,14 @@
 """The tables in which a cluster keeps its history, the state of triggers, and tokens. Clients cannot reach them.
 
 Each is marked by a tag that no client can set, so releases that do not know of it take it for an ordinary table.
+The hidden rows of a key conversion (`key_conversions.py`) count as the cluster's own too.
 """
 
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
+from catalog.tables.key_conversions import is_hidden, visible_name
 from catalog.tables.table_descriptions import PARTITIONS_TAG, TableDescription, TimeToLive
 from datamodel.errors import AccessDeniedError
 from datamodel.items.key_encoding import KeySchema
@@ -57,7 +59,16 @@ def tokens_table(uuid: str, now_ms: int) -> TableDescription:
 
 def is_system(table: TableDescription) -> bool:
     """Whether a table is one of the cluster's own."""
-    return table.name in SUBJECTS and _MARK in table.tags
+    return is_hidden(table.name) or (table.name in SUBJECTS and _MARK in table.tags)
+
+
+def subject_of(table: TableDescription) -> str:
+    """Return what messages call one of the cluster's own tables."""
+    if is_hidden(table.name):
+        return (
+            f"the {'old partitions' if table.converts_to else 'copy'} of {visible_name(table.name)}"
+        )
+    return SUBJECTS[table.name]
 
 
 def users_tables(tables: Iterable[TableDescription]) -> list[TableDescription]:

@@ -130,13 +130,15 @@ class TableDescription:
         feed_label: Not empty while streaming destinations need its changes; never the same twice.
         strong: None unless it is a strong table, or is becoming one.
         is_fenced: Whether its own partitions refuse clients' writes and strong reads, because its items are about
-            to be served by another cluster.
+            to be served by other partitions.
         quarantine: None unless it is fenced after a recovery or a restore.
         is_opened: Whether the partitions that a conversion loads are open, so that they are repaired and split.
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
         converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
+        converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
+        converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
     """
 
     name: str
@@ -182,11 +184,15 @@ class TableDescription:
     former_global_ids: tuple[str, ...] = ()
     converted_ms: int | None = None
     deleted_ms: int | None = None
+    converts_to: int = 0
+    converted_from: int = 0
 
     @property
     def is_copied(self) -> bool:
-        """Whether a conversion copies the items of this row's own partitions into another cluster."""
+        """Whether a conversion copies the items of this row's own partitions into others."""
         strong = self.strong
+        if self.converts_to:
+            return self.status != "DELETING"
         if strong is None or self.is_remote:
             return False
         return strong.phase == ("ENTERING" if strong.region else "LEAVING")

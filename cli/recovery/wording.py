@@ -7,7 +7,7 @@ from admin.control.tables.partition_owners import PartitionOwners
 from catalog.access_rows import CLUSTER, KeyringRow
 from catalog.rows import CATALOG_GROUP, PartitionRow
 from catalog.strong_tables.regions import stretch_regions
-from catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
+from catalog.tables.system_tables import TRIGGERS_TABLE, is_system, subject_of
 from catalog.triggers.rows import DestinationRow, MappingRow
 from cli.recovery.plan import Plan
 from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
@@ -173,7 +173,7 @@ class _Names:
         table = self._view.tables_by_id.get(table_id)
         name = self._owners.table_name(table_id) or f"table {table_id}"
         if table is not None and is_system(table):
-            name = SUBJECTS[table.name]
+            name = subject_of(table)
         if number := index_of_key(partition.start):
             indexes = () if table is None else table.global_indexes
             name += f"/{next((each.name for each in indexes if each.number == number), number)}"

@@ -172,14 +172,16 @@ class TableEntry:
 
     @property
     def is_converting(self) -> bool:
-        """Whether the table is becoming strong or regional, so that its partitions may refuse for some seconds."""
+        """Whether the table is being converted, so that its partitions may refuse for some seconds."""
         strong = self.stored.strong
-        return strong is not None and strong.phase != "STRONG"
+        return bool(self.stored.converts_to) or (strong is not None and strong.phase != "STRONG")
 
     def is_same_table(self, other: "TableEntry") -> bool:
         """Whether another entry is of this table, before or after any conversion, and not of a namesake."""
         mine, theirs = self.description, other.description
-        if mine.table_id == theirs.table_id:
+        if mine.table_id in (theirs.table_id, theirs.converted_from):
+            return True
+        if theirs.table_id == mine.converted_from:
             return True
         has_converted = any(row.strong or row.former_global_ids for row in (mine, theirs))
         return has_converted and mine.uuid == theirs.uuid

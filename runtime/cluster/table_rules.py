@@ -8,6 +8,7 @@ from catalog.global_tables.members import State, members_of
 from catalog.global_tables.repairs import admitted_regions, epoch_of, horizon_us, loss_accepted_ms
 from catalog.regions import region_number
 from catalog.strong_tables.streams import recorded_labels
+from catalog.tables.key_conversions import is_hidden
 from catalog.tables.table_descriptions import TableDescription
 from proto.wire.feed_messages import (
     FENCED,
@@ -88,8 +89,10 @@ def table_rules(table: TableDescription) -> TableRules:
 
 
 def _fence(table: TableDescription) -> Fence:
-    """Return what the table's partitions refuse. They are hidden while its items are served by another cluster."""
+    """Return what the table's partitions refuse. They are hidden while its items are served by other ones."""
     strong = table.strong
+    if is_hidden(table.name):
+        return HIDDEN
     if strong is not None and (table.is_remote or table.is_loading or strong.phase == "ENDED"):
         return HIDDEN
     if table.status == "DELETING" and table.is_fenced and table.key_refusal:

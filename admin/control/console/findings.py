@@ -15,7 +15,7 @@ from admin.control.regions.restores import restore_notes
 from admin.control.regions.verdicts import FILLING, LEAVING, OUT_OF_SERVICE, REPAIRING, UP_TO_DATE
 from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.tables.partition_owners import PartitionOwners
-from catalog.tables.system_tables import SUBJECTS, is_system
+from catalog.tables.system_tables import is_system, subject_of
 from proto import admin_pb2
 from runtime.archive.identity import noted_store
 from runtime.cluster.catalog_view import CatalogView
@@ -211,7 +211,7 @@ def _owners(view: CatalogView, partitions: Iterable[Figures]) -> str:
     def name(table_id: int) -> str:
         table = view.tables_by_id.get(table_id)
         if table is not None and is_system(table):
-            return SUBJECTS[table.name]
+            return subject_of(table)
         return owners.table_name(table_id) or "the catalog"
 
     names = sorted({name(table_id) for table_id in {each.table_id for each in partitions}})

@@ -17,7 +17,8 @@ from runtime.cluster.catalog_view import CatalogView
 
 def is_established(table: TableDescription, index: int) -> bool:
     """Whether a table (index 0), or one of its global indexes, is neither being created nor deleted."""
-    if table.strong is not None and (table.is_loading or table.is_remote):
+    is_converted = table.strong is not None or table.converted_from
+    if is_converted and (table.is_loading or table.is_remote):
         return table.is_opened and table.status != "DELETING"
     if not table.serves_items or not index:
         return table.serves_items

@@ -90,7 +90,7 @@ class TableJobs:
     async def _open(self, job: JobRow, table: TableDescription) -> None:
         """Open the replicas, wait for leaders, and let the table be ACTIVE."""
         await self._partitions.open(job, await self._catalog.fetch_partitions(table.table_id))
-        if table.is_loading:  # a region converts it, and makes it ACTIVE
+        if table.is_loading:  # a conversion fills it, and makes it ACTIVE
             await self._catalog.write([update(opened_row(table)), remove(job)])
             return
         indexes = tuple(replace(index, status="ACTIVE") for index in table.global_indexes)
@@ -248,7 +248,7 @@ class TableJobs:
 
 def _waits_for_region(table: TableDescription) -> bool:
     """Whether the table is UPDATING because of a replica: then that one's job says when it is over."""
-    if table.is_copied:
+    if table.is_copied and not table.converts_to:
         return True
     replicas = () if table.replication is None else table.replication.replicas
     return any(replica.status in ("CREATING", "DELETING") for replica in replicas)

@@ -22,6 +22,7 @@ async def handle(request: ListTablesInput, call: Call) -> Mapping[str, Any]:
         start = table_key(request.ExclusiveStartTableName) + b"\x00"
     catalog = call.services.catalog
     # The cluster's own tables may all be among the rows, and one further row shows that more follow.
+    # The hidden rows of key conversions come last.
     count = limit + len(SUBJECTS) + 1
     try:
         rows = await catalog.fetch_range(start, end, min(1.5, left_s(call)), count)

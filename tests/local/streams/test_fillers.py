@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from admin.control.strong_tables.conversion.copier import Copier
+from admin.control.conversions.copier import Copier
 from proto.admin_pb2 import SplitPartitionsRequest
 from tests.local.backups.bucket_jobs import export, lines_under, settle, since
 from tests.local.database import HERE, STREAM, THERE, on_loop, started

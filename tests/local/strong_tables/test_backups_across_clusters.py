@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from admin.control.backups.restore_jobs import RestoreJobs
-from admin.control.strong_tables.conversion import handover
+from admin.control.conversions import handover
 from quorate._local import instance
 from router.operations.backups import restoring
 from tests.local.backups.bucket_jobs import lines_under, recoverable, start_export

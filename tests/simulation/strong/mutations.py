@@ -1,9 +1,9 @@
 """Bugs of strong tables that the runs must find."""
 
+from admin.control.conversions.copier import Copier
+from admin.control.conversions.handover import Handover
 from admin.control.moves import replica_jobs
 from admin.control.placing.failure_domains import FailureDomain, host_of
-from admin.control.strong_tables.conversion.copier import Copier
-from admin.control.strong_tables.conversion.handover import Handover
 from proto.wire.feed_messages import HIDDEN
 from router import context
 from router.transactions import token_lookup

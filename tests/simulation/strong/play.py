@@ -12,7 +12,8 @@ from itertools import combinations
 from pathlib import Path
 from types import SimpleNamespace
 
-from admin.control.strong_tables.conversion import copier, handover, retiring, sides
+from admin.control.conversions import copier, handover, sides
+from admin.control.strong_tables.conversion import retiring
 from catalog.job_kinds import Step
 from catalog.tables.table_descriptions import TableDescription
 from tests.simulation.clusters import workload

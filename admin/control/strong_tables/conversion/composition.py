@@ -1,12 +1,12 @@
 """Assembles the parts of a region's admin that convert tables."""
 
+from admin.control.conversions.handover import Surroundings, saying_why
+from admin.control.conversions.sides import Cluster
 from admin.control.features import AdminContext
 from admin.control.jobs import Handler
 from admin.control.strong_tables.conversion.entering import EnteringJobs
-from admin.control.strong_tables.conversion.handover import Surroundings, saying_why
 from admin.control.strong_tables.conversion.leaving import LeavingJobs
 from admin.control.strong_tables.conversion.retiring import Retirements
-from admin.control.strong_tables.conversion.sides import Cluster
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
 from runtime.cluster.stretch import StretchConnection

@@ -16,10 +16,10 @@ from collections.abc import Callable
 from functools import partial
 from uuid import UUID
 
+from admin.control.conversions.handover import Handover, Surroundings, partition_counts
+from admin.control.conversions.successors import hand_over_stream
+from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
-from admin.control.strong_tables.conversion.handover import Handover, Surroundings
-from admin.control.strong_tables.conversion.successors import hand_over_stream
-from admin.control.strong_tables.conversion.together import Together
 from admin.control.strong_tables.members import UUID_BYTES
 from admin.control.tables.partitions import placing_args
 from catalog.job_kinds import CREATE_TABLE, Step
@@ -38,21 +38,11 @@ from catalog.strong_tables.conversions import (
 from catalog.strong_tables.regions import STRETCH, stretch_regions
 from catalog.strong_tables.settings import belong_together
 from catalog.strong_tables.streams import with_successor
-from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
+from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, unchanged
-from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.new_tables import numbered
 
 log = logging.getLogger(__name__)
-
-
-def partition_counts(view: CatalogView, source: TableDescription) -> dict[int, int]:
-    """Return how many partitions a target begins with, by number of the index: as many as its source has."""
-    numbers = [0, *(index.number for index in source.global_indexes)]
-    return {
-        number: min(len(view.partitions(source.table_id, number)) or 1, CREATE_PARTITIONS_MAX)
-        for number in numbers
-    }
 
 
 class EnteringJobs:
@@ -66,7 +56,7 @@ class EnteringJobs:
         """Create the handler."""
         self._around = around
         self._catalog = around.regional.catalog
-        self._stretch = around.stretch.catalog
+        self._stretch = around.other.catalog
         self._together = Together(self._under_way)
         self._random_bytes = random_bytes
 

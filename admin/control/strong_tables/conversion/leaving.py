@@ -16,13 +16,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from admin.control.conversions.handover import Handover, Surroundings, partition_counts
+from admin.control.conversions.progress import FROM_THE_START, stored_progress
+from admin.control.conversions.successors import hand_over_stream
+from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
-from admin.control.strong_tables.conversion.entering import partition_counts
-from admin.control.strong_tables.conversion.handover import Handover, Surroundings
-from admin.control.strong_tables.conversion.progress import FROM_THE_START, stored_progress
 from admin.control.strong_tables.conversion.retiring import close_partitions
-from admin.control.strong_tables.conversion.successors import hand_over_stream
-from admin.control.strong_tables.conversion.together import Together
 from admin.control.tables.partitions import PartitionLifecycle, placing_args
 from catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
 from catalog.rows import JobRow
@@ -50,7 +49,7 @@ class LeavingJobs:
         """Create the handler. `partitions` are the region's."""
         self._around = around
         self._catalog = around.regional.catalog
-        self._stretch = around.stretch.catalog
+        self._stretch = around.other.catalog
         self._together = Together(self._under_way)
         self._partitions = partitions
 
@@ -79,7 +78,7 @@ class LeavingJobs:
         if job.step == Step.BEGIN:
             return await self._begin(job, home, stretch)
         if stretch.is_fenced:
-            await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
+            await self._around.set_fence(job, self._around.other, stretch, is_fenced=False)
             return job
         return await self._hand_over(job, home, stretch)
 
@@ -110,7 +109,7 @@ class LeavingJobs:
         if any(row.index for row in old_rows):
             await close_partitions(self._around, self._partitions, job, keeps_items=True)
             return await self._around.advance(job, Step.BEGIN)
-        await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
+        await self._around.set_fence(job, self._around.other, stretch, is_fenced=False)
         assert stretch.strong is not None, "it is a stretch row"
         counts = partition_counts(self._stretch.view, stretch)
         args: dict[str, str | int] = {_GLOBAL_ID: stretch.strong.global_id}

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from admin.control.conversions.handover import Surroundings
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from admin.control.strong_tables.conversion.handover import Surroundings
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.job_kinds import RETIRE_PARTITIONS
 from catalog.rows import JobRow, StreamRow

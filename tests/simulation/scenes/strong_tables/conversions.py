@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
+from admin.control.conversions import copier, handover, sides
 from admin.control.splits.split_jobs import leave_split
 from admin.control.strong_tables import conversion
-from admin.control.strong_tables.conversion import copier, handover, sides
 from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
 from catalog.rows import JobRow
 from datamodel.items.key_encoding import hash_share

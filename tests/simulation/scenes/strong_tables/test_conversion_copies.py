@@ -2,10 +2,11 @@
 
 from unittest import mock
 
-from admin.control.strong_tables.conversion import handover, retiring
-from admin.control.strong_tables.conversion.copier import Copier
-from admin.control.strong_tables.conversion.progress import stored_progress
-from admin.control.strong_tables.conversion.sides import Side
+from admin.control.conversions import handover
+from admin.control.conversions.copier import Copier
+from admin.control.conversions.progress import stored_progress
+from admin.control.conversions.sides import Side
+from admin.control.strong_tables.conversion import retiring
 from catalog.job_kinds import Step
 from storagenode.workers.conversions import reports
 from tests.simulation.scenes.strong_tables.conversions import (
@@ -98,7 +99,8 @@ def test_a_target_that_lacks_items_is_not_committed_but_compared_anew():
             regions.make_strong(TABLE, A, wait=False)
             regions.until(lambda: work.step() == Step.COMMIT)
         assert (
-            work.job().args["mismatch"] == f"the stretch cluster had 11 of its items and {A} had 12"
+            work.job().args["mismatch"]
+            == f"its copy in the stretch cluster had 11 items, and {A} had 12"
         )
         regions.wait(lambda: regions.why_not_strong(TABLE), "not-strong")
         work.check()

@@ -8,8 +8,8 @@ from unittest import mock
 import pytest
 
 from admin.control import lease
-from admin.control.strong_tables.conversion import handover
-from admin.control.strong_tables.conversion.sides import Side
+from admin.control.conversions import handover
+from admin.control.conversions.sides import Side
 from catalog.global_tables.waiting import waiting_reason
 from catalog.job_kinds import Step
 from catalog.strong_tables.replacing import with_region_replaced

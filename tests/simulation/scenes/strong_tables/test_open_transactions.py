@@ -6,7 +6,8 @@ from unittest import mock
 import pytest
 
 from admin.control import status_timeouts
-from admin.control.strong_tables.conversion import handover, retiring
+from admin.control.conversions import handover
+from admin.control.strong_tables.conversion import retiring
 from admin.control.tables.partitions import PartitionLifecycle
 from router.routing.joint_routes import JointRoutes
 from router.transactions.telling import Telling

@@ -4,9 +4,9 @@ import asyncio
 from contextlib import contextmanager
 from unittest import mock
 
+from admin.control.conversions import handover
+from admin.control.conversions.sides import Side
 from admin.control.jobs import NotYet
-from admin.control.strong_tables.conversion import handover
-from admin.control.strong_tables.conversion.sides import Side
 from catalog.global_tables.waiting import waiting_reason
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR

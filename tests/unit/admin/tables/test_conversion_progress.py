@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from admin.control.strong_tables.conversion.progress import Progress, followed, stored_progress
+from admin.control.conversions.progress import Progress, followed, stored_progress
 from catalog.job_kinds import MAKE_STRONG
 from proto.wire.copy_messages import CopyReport, round_batch
 from proto.wire.places import Child

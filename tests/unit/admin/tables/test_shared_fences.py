@@ -4,8 +4,8 @@ from contextlib import ExitStack
 
 import pytest
 
+from admin.control.conversions.together import TOGETHER_MAX, Together
 from admin.control.jobs import RUNNING_MAX, Waits
-from admin.control.strong_tables.conversion.together import TOGETHER_MAX, Together
 
 
 def test_a_fence_waits_for_as_many_tables_as_can_share_it():

@@ -4,7 +4,7 @@ import logging
 from dataclasses import replace
 from typing import Final
 
-from admin.control.strong_tables.conversion.handover import Surroundings
+from admin.control.conversions.handover import Surroundings
 from catalog.jobs import ending_stream, new_stream
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from catalog.rows import StreamRow, stream_key

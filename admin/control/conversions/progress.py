@@ -19,7 +19,7 @@ class Progress:
             before the copy has begun.
         scan_from: The key, without its keyspace, from which items are still to be scanned; None if there are none.
         sweeps: Whether the target may have items that the source has lost without a record. The scan then deletes
-            them.
+            them. Where keys are translated, it first goes through the target alone, and deletes all.
     """
 
     positions: Mapping[int, int]

@@ -1,4 +1,4 @@
-"""What both conversions do between their beginning and their commit point.
+"""What a conversion does between its beginning and its commit point.
 
     copy    The source serves clients, and has no fence. Its items and changes are copied until the target is close
             behind, and nothing stands in the way of a short pause.
@@ -24,22 +24,23 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
+from admin.control.conversions.copier import Copier
+from admin.control.conversions.progress import FROM_THE_START, begun, stored_progress
+from admin.control.conversions.sides import Cluster, Side
+from admin.control.conversions.together import SharedFence, Together
 from admin.control.jobs import Handler, NotYet
 from admin.control.placing.votes import why_not_spread
-from admin.control.strong_tables.conversion.copier import Copier
-from admin.control.strong_tables.conversion.progress import FROM_THE_START, begun, stored_progress
-from admin.control.strong_tables.conversion.sides import Cluster, Side
-from admin.control.strong_tables.conversion.together import SharedFence, Together
 from catalog.global_tables.waiting import waiting_reason, with_waiting_reason
 from catalog.job_kinds import SPLIT, Step
 from catalog.jobs import rules_job
 from catalog.rows import CATALOG_GROUP, JobRow
 from catalog.strong_tables.archives import why_fence_must_wait
 from catalog.strong_tables.conversions import with_fence
-from catalog.tables.table_descriptions import TableDescription
+from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
 from datamodel.items.key_encoding import hash_share
 from proto.wire.copy_messages import CopyReport
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WriteConflict, insert, update
+from runtime.cluster.catalog_view import CatalogView
 
 log = logging.getLogger(__name__)
 
@@ -76,7 +77,7 @@ class Surroundings:
 
     Attributes:
         regional: The cluster of its region, which has the jobs.
-        stretch: The stretch cluster.
+        other: The cluster at the other end of its copies: the stretch cluster, or for key conversions the same.
         account_id: The region's account.
         now: Monotonic seconds.
         wall_clock: Unix seconds.
@@ -84,7 +85,7 @@ class Surroundings:
     """
 
     regional: Cluster
-    stretch: Cluster
+    other: Cluster
     account_id: str
     now: Callable[[], float]
     wall_clock: Callable[[], float]
@@ -130,6 +131,15 @@ class Surroundings:
         return changed
 
 
+def partition_counts(view: CatalogView, source: TableDescription) -> dict[int, int]:
+    """Return how many partitions a target begins with, by number of the index: as many as its source has."""
+    numbers = [0, *(index.number for index in source.global_indexes)]
+    return {
+        number: min(len(view.partitions(source.table_id, number)) or 1, CREATE_PARTITIONS_MAX)
+        for number in numbers
+    }
+
+
 def saying_why(around: Surroundings, handler: Handler) -> Handler:
     """Return a handler that notes in its job why it has been waiting, so that `quorate status` can show it."""
     waiting_since: dict[tuple[str, str], float] = {}
@@ -162,8 +172,8 @@ class Handover:
         self,
         around: Surroundings,
         job: JobRow,
-        home: TableDescription,
-        stretch: TableDescription,
+        own: TableDescription,
+        other: TableDescription,
         why_wait: Callable[[], str],
     ) -> None:
         """Prepare the attempt.
@@ -171,16 +181,16 @@ class Handover:
         Args:
             around: The clusters and the clocks.
             job: The job, in the step `copy`.
-            home: The home's row.
-            stretch: The stretch row. The source is the one of the two that is not loading, and it has no fence.
+            own: The row in `around.regional`.
+            other: The row in `around.other`. The source is the one of the two that is not loading. It has no fence.
             why_wait: Returns what else the fence must wait for; empty if nothing. It may raise `NotYet`.
         """
         self.job = job
         self._around = around
         self._why_wait = why_wait
-        self._stretch_row = stretch
-        ends = [(around.regional, home), (around.stretch, stretch)]
-        if home.is_loading:
+        self._other_row = other
+        ends = [(around.regional, own), (around.other, other)]
+        if own.is_loading:
             ends.reverse()
         (self._from, self._source_row), (self._to, self._target_row) = ends
         self._source = Side(self._from, self._source_row)
@@ -201,12 +211,12 @@ class Handover:
         with together.joined(name):
             copier = await self._take_over()
             await self._catch_up(copier, lambda reason: reason)
-            # Only the stretch cluster's own admin can give its partitions rules. Clients must not wait for one that
+            # Only the other cluster's own admin can give its partitions rules. Clients must not wait for one that
             # is away, so it proves itself first. The table that is ready last has the proof for all.
             probed = await self._around.set_fence(
-                self.job, self._around.stretch, self._stretch_row, is_fenced=False
+                self.job, self._around.other, self._other_row, is_fenced=False
             )
-            await self._await_rules(self._around.stretch, probed)
+            await self._await_rules(self._around.other, probed)
             if self._failures >= FAILURES_MAX and together.has_others(name):
                 # To commit alone would part it from the tables with which it shares transactions.
                 await self._pause(copier, SharedFence(1))
@@ -301,19 +311,20 @@ class Handover:
             share = hash_share(
                 self._source.keyspace, self._source.keyspace + copier.progress.scan_from
             )
-            return f"its items are being copied, {int(100 * share)}% so far"
+            is_emptying = copier.progress.sweeps and copier.translates
+            doing = "its copy is being emptied" if is_emptying else "its items are being copied"
+            return f"{doing}, {int(100 * share)}% so far"
         if not copier.has_all:
             return "the copy is catching up with its changes"
-        stretch = self._around.stretch
-        view = stretch.catalog.view
-        partitions = view.table_groups(self._stretch_row.table_id)
         reason = (
             other
             or why_fence_must_wait(self._from.catalog.view, source, self.job.created_ms)
             or self._why_splitting()
         )
-        if not reason and self._to is stretch:
-            reason = why_not_spread(view, partitions, stretch.client.replicas(CATALOG_GROUP))
+        if not reason and self._to is not self._around.regional:
+            view = self._to.catalog.view
+            partitions = view.table_groups(self._target_row.table_id)
+            reason = why_not_spread(view, partitions, self._to.client.replicas(CATALOG_GROUP))
         if not reason and served_s < _by_count(FENCE_AGAIN_S, self._fences):
             reason = str(self.job.args.get(_MISMATCH) or "its last pause was cut short")
             reason += ", and the next one is not due yet"
@@ -373,7 +384,9 @@ class Handover:
         wanted, found = _item_count(copier.reports), _item_count(await self._target.survey())
         if wanted is None or found is None or wanted == found:
             return
-        reason = f"{self._to.name} had {found} of its items and {self._from.name} had {wanted}"
+        reason = (
+            f"its copy in {self._to.name} had {found} items, and {self._from.name} had {wanted}"
+        )
         log.warning(
             "a conversion compares all items",
             extra={"table": self.job.table_name, "reason": reason},

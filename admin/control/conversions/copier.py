@@ -1,4 +1,4 @@
-"""Copies a live table into another cluster, in rounds.
+"""Copies a live table into other partitions, in rounds.
 
 A round reads changes from the feeds of the source's partitions, then pages of its items, and writes the last value
 that it has seen of each key. The next round begins when all of that is written. A page is newer than the changes
@@ -7,18 +7,21 @@ equals the source once the scan is over and the feeds are read to their ends.
 
 Rounds are numbered, and a partition takes no write of an earlier round than it has seen. A copier begins with a
 round to all partitions, under a higher number than any copier before it. From then on it is the only writer.
+
+If the source has plain keys and the target has a secret, each key is translated, and their orders differ.
 """
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from admin.control.strong_tables.conversion.progress import Progress, begun, followed
-from admin.control.strong_tables.conversion.sides import Side
+from admin.control.conversions.progress import Progress, begun, followed
+from admin.control.conversions.sides import Side
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
+from datamodel.items.plain_keys import converted_key
 from proto.wire.copy_messages import (
     TOKENS_DONE,
     AskCopy,
@@ -48,9 +51,9 @@ PARTITION_TOKENS_MAX: Final = 1_000
 
 @dataclass(slots=True)
 class _Round:
-    """What one round writes: the last action on each item, by its key in the target."""
+    """What one round writes: the last action on each item, by its key in the source."""
 
-    keyspace: bytes
+    target_key: Callable[[bytes], bytes]
     actions: dict[bytes, Action] = field(default_factory=dict)
     size_bytes: int = 0
 
@@ -59,11 +62,11 @@ class _Round:
         return self.size_bytes >= ROUND_BYTES
 
     def put(self, key: bytes, body: bytes, size: int) -> None:
-        self.actions[key] = Action(PUT, self.keyspace + key, body, size)
+        self.actions[key] = Action(PUT, self.target_key(key), body, size)
         self.size_bytes += len(body) + ACTION_BYTES
 
     def delete(self, key: bytes) -> None:
-        self.actions[key] = Action(DELETE, self.keyspace + key, b"{}")
+        self.actions[key] = Action(DELETE, self.target_key(key), b"{}")
         self.size_bytes += ACTION_BYTES
 
 
@@ -74,12 +77,15 @@ class Copier:
         progress: What the target has.
         stored: What the job has stored of that. The source keeps the changes behind it.
         reports: What the source's partitions said at the beginning of the last round.
+        translates: Whether the target has other keys than the source.
     """
 
     def __init__(self, source: Side, target: Side, progress: Progress, writer: int) -> None:
         """Go on from a stored progress. `writer` is higher than that of every earlier copier of this target."""
         self.progress = self.stored = progress
         self.reports: Mapping[int, CopyReport] = {}
+        self.translates = source.secret != target.secret
+        assert not (self.translates and source.secret), "only plain keys can be translated"
         self._source = source
         self._target = target
         self._writer = writer
@@ -109,17 +115,38 @@ class Copier:
         if progress is None:
             log.warning("a conversion has lost track of changes, and compares all items")
             progress = begun(reports, sweeps=True)
-        taken = _Round(self._target.keyspace)
+        if progress.sweeps and self.translates:
+            await self._empty_target(progress, reports)
+            return
+        taken = _Round(self._target_key)
         progress = await self._take_changes(taken, progress, reports)
         progress = await self._take_pages(taken, progress)
         tokens = [
-            Action(CHECK, taken.keyspace + each.anchor[KEYSPACE_SIZE:], each.token + each.digest)
+            Action(CHECK, self._target_key(each.anchor[KEYSPACE_SIZE:]), each.token + each.digest)
             for report in reports.values()
             for each in report.tokens
         ]
         await self._target.write([*taken.actions.values(), *tokens], self._next_batch())
         self._token_cursors = {group: each.token_cursor for group, each in reports.items()}
         self.progress, self.reports = progress, reports
+
+    def _target_key(self, key: bytes) -> bytes:
+        """Return the target's whole key for one of the source without its keyspace."""
+        target = self._target
+        return target.keyspace + (converted_key(target.secret, key) if self.translates else key)
+
+    async def _empty_target(self, progress: Progress, reports: Mapping[int, CopyReport]) -> None:
+        """Delete a page of the target's items, and begin the copy anew after the last.
+
+        This is the sweep of two sides whose orders differ, so that their pages cannot be compared.
+        """
+        assert progress.scan_from is not None, "the sweep ends with its last page"
+        items, end = await self._target.scan(progress.scan_from)
+        deletions = [Action(DELETE, self._target.keyspace + item.key, b"{}") for item in items]
+        await self._target.write(deletions, self._next_batch())
+        # Probe: a copy empties its target.
+        self.progress = replace(begun(reports, sweeps=end is not None), scan_from=end or b"")
+        self.reports = reports
 
     def _question(self, group: int) -> AskCopy:
         share = ROUND_TOKENS // max(len(self.progress.positions), 1)

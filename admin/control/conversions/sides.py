@@ -62,7 +62,7 @@ class Cluster:
 
 
 class ScannedItem(NamedTuple):
-    """An item, with its key in either cluster: without the keyspace."""
+    """An item, with its key without the keyspace."""
 
     key: bytes
     body: bytes
@@ -77,6 +77,7 @@ class Side:
         self._cluster = cluster
         self._table = table
         self.keyspace, self._end = table_range(table.table_id)
+        self.secret = table.key_schema.secret
         self._local_indexes = local_index_rules(table)
 
     async def refresh(self) -> None:

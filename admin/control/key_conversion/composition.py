@@ -1,0 +1,24 @@
+"""Assembles the parts of an admin that convert keys."""
+
+from collections.abc import Mapping
+
+from admin.control.conversions.handover import Surroundings, saying_why
+from admin.control.conversions.sides import Cluster
+from admin.control.features import AdminContext, Feature
+from admin.control.jobs import Handler
+from admin.control.key_conversion.jobs import KeyConversionJobs
+from catalog.job_kinds import CONVERT_KEYS, JobKind
+
+
+class KeyConversionFeature(Feature):
+    """Converts tables with plain keys."""
+
+    def __init__(self, context: AdminContext) -> None:
+        platform = context.platform
+        own = Cluster(context.region, context.client, context.catalog)
+        around = Surroundings(own, own, context.account_id, platform.now, platform.wall_clock)
+        self._handler = saying_why(around, KeyConversionJobs(around).convert_keys)
+
+    def handlers(self) -> Mapping[JobKind, Handler]:
+        """Return the handler of the conversions."""
+        return {CONVERT_KEYS: self._handler}

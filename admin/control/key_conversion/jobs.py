@@ -1,0 +1,132 @@
+"""The job that converts a table's keys.
+
+    convert_keys   begin -> copy <-> fence -> close -> done
+                   begin:        waits until the job `create_table` has opened the partitions of the hidden copy
+                   copy, fence:  see `admin.control.conversions.handover`. They end with the commit point
+                   close:        waits until the old row is deleted
+
+Before `close` the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the table is
+deleted, or changes in a way that the copy cannot follow.
+"""
+
+import logging
+from typing import Final
+
+from admin.control.conversions.handover import Handover, Surroundings
+from admin.control.conversions.together import Together
+from admin.control.jobs import NotYet, Waits
+from admin.control.key_conversion.commit import commit_writes
+from admin.control.key_conversion.requests import has_committed, undoing_writes
+from catalog.job_kinds import DELETE_TABLE, Step
+from catalog.rows import JobRow
+from catalog.strong_tables.conversions import why_unsettled, with_fence
+from catalog.tables.key_conversions import COPY_ID, hidden_name, why_copy_is_useless
+from catalog.tables.table_descriptions import TableDescription
+from runtime.cluster.catalog import WriteConflict, insert, remove
+
+log = logging.getLogger(__name__)
+
+COPYING_MAX: Final = 4
+"""Tables that are copied at a time. Each keeps a slot of the job runner, and needs room for its copy."""
+
+
+class KeyConversionJobs:
+    """The handler of the jobs that convert keys (`admin.control.jobs`)."""
+
+    def __init__(self, around: Surroundings) -> None:
+        """Create the handler. Both clusters of `around` are the admin's own."""
+        self._around = around
+        self._catalog = around.regional.catalog
+        self._copying = 0
+
+    async def convert_keys(self, job: JobRow) -> JobRow | None:
+        """Do one step, or all from `copy` to the commit point."""
+        if has_committed(job):
+            return await self._close(job)
+        table, copy = await self._fetch_rows(job)
+        if reason := _why_given_up(job, table, copy):
+            await self._catalog.write(undoing_writes(job, table, copy, self._around.now_ms()))
+            log.warning(
+                "a table keeps its plain keys", extra={"table": job.table_name, "reason": reason}
+            )
+            return None
+        assert table is not None, "the job would be given up"
+        assert copy is not None, "the job would be given up"
+        if job.step == Step.FENCE or table.is_fenced:
+            # Probe: a key conversion finds the fence of an earlier attempt.
+            lifted = self._around.with_rules(with_fence(table, is_fenced=False))
+            return await self._around.advance(job, Step.COPY, lifted)
+        if not copy.is_opened:
+            raise Waits("the partitions of its copy are being opened")
+        if self._copying >= COPYING_MAX:
+            raise Waits("other tables are being converted")
+        self._copying += 1
+        try:
+            return await self._hand_over(job, table, copy)
+        finally:
+            self._copying -= 1
+
+    async def _fetch_rows(
+        self, job: JobRow
+    ) -> tuple[TableDescription | None, TableDescription | None]:
+        """Return the row that has the job's name, and the copy's."""
+        table = await self._catalog.fetch_table(job.table_name)
+        return table, await self._catalog.fetch_table(_copy_name(job))
+
+    async def _hand_over(
+        self, job: JobRow, table: TableDescription, copy: TableDescription
+    ) -> JobRow:
+        handover = Handover(self._around, job, table, copy, lambda: self._why_wait(job))
+        # Transactions can have tables with keys of both forms, so no other table needs to share the fence.
+        await handover.run(Together(tuple))
+        while True:
+            fenced, filled = await self._fetch_rows(job)
+            if fenced is None or filled is None or _why_given_up(job, fenced, filled):
+                return handover.job
+            if why_unsettled(fenced):
+                return handover.job
+            now_ms = self._around.now_ms()
+            writes = await commit_writes(
+                self._catalog,
+                fenced,
+                filled,
+                region=self._around.regional.name,
+                account_id=self._around.account_id,
+                now_ms=now_ms,
+            )
+            old_name = hidden_name(job.table_name, job.table_id)
+            writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
+            try:
+                return await self._around.advance(handover.job, Step.CLOSE, writes)
+            except WriteConflict as error:
+                if 0 in error.failed:
+                    raise  # else only another row has changed, by a tag for instance
+
+    def _why_wait(self, job: JobRow) -> str:
+        """Return which change of the table the fence waits for. Raises `NotYet` if the job is to be undone."""
+        tables = self._catalog.view.tables
+        table = tables.get(job.table_name)
+        if table is None or _why_given_up(job, table, tables.get(_copy_name(job))):
+            raise NotYet("the conversion is being given up")
+        return why_unsettled(table)
+
+    async def _close(self, job: JobRow) -> JobRow | None:
+        if await self._catalog.fetch(JobRow, DELETE_TABLE.job_id(job.table_id)) is not None:
+            raise Waits("its old partitions are being closed")
+        await self._catalog.write([remove(job)])
+        return None
+
+
+def _copy_name(job: JobRow) -> str:
+    return hidden_name(job.table_name, int(job.args[COPY_ID]))
+
+
+def _why_given_up(
+    job: JobRow, table: TableDescription | None, copy: TableDescription | None
+) -> str:
+    """Return why a conversion cannot reach its commit point; empty if it can."""
+    if table is None or table.table_id != job.table_id or table.status == "DELETING":
+        return "it was deleted"
+    if copy is None or copy.status == "DELETING" or table.converts_to != copy.table_id:
+        return "its copy is gone"
+    return why_copy_is_useless(table, copy)
