@@ -161,9 +161,9 @@ class EncryptingEngine(_DecryptingView):
         """See `Engine`."""
         await self.stored.delete_range(start, end, step_keys)
 
-    async def purge(self, start: bytes, end: bytes) -> None:
+    async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """See `Engine`."""
-        await self.stored.purge(start, end)
+        await self.stored.purge(start, end, keys=keys)
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """See `Engine`."""

@@ -288,10 +288,12 @@ class Engine(View, Protocol):
         Nobody may write there meanwhile. Until a call has returned, any of the keys may be absent or present.
         """
 
-    async def purge(self, start: bytes, end: bytes) -> None:
+    async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """Return once no file holds a value of this range that was overwritten or deleted before the call.
 
         It rewrites the range, and waits for older snapshots. The work of `maintenance` must be running.
+        With `keys`, no file holds a deleted key of the range either, unless as a part of another record. That
+        rewrites the range twice.
         """
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:

@@ -30,13 +30,13 @@ import weakref
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from functools import partial
-from itertools import count, pairwise
+from itertools import count, islice, pairwise
 from pathlib import Path
 from typing import Any, cast
 
 from runtime import durable, system
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_creation, leveldb_log, leveldb_unmapped
+from storagenode.engines import leveldb_creation, leveldb_erasure, leveldb_log, leveldb_unmapped
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.engine import (
     Cursor,
@@ -97,6 +97,8 @@ THINNING_STEP_S = 0.002
 THINNING_REST_S = 0.004
 """Thinning works for `THINNING_STEP_S`, then rests for this long."""
 PURGE_POLL_S = 0.1
+PURGE_STEP = 2000
+"""How many records a purge reads in one step of its search for stop keys."""
 TOUCHED_KEYS_MAX = 32
 """How many keys a purge writes again in one batch, while other writers wait."""
 
@@ -197,7 +199,7 @@ class LevelEngine(PlainEngine):
         self._snapshot_numbers = count()
         self._open_snapshots: set[int] = set()
         self._flushes: list[threading.Thread] = []
-        self._syncing = threading.Lock()
+        self._syncing, self._erasing = threading.Lock(), asyncio.Lock()
         self._sync_error: OSError | None = None
         self._checksums = TableChecksums(directory, CHECK_BYTES)
         try:
@@ -403,15 +405,54 @@ class LevelEngine(PlainEngine):
         self._wait_until(lambda backlog: not backlog.is_flushing and backlog.files <= FILES_EASY)
         self._db.compact_range(start=start, stop=end)
 
-    async def purge(self, start: bytes, end: bytes) -> None:
-        """Compact a range until none of its present tables is left, on the disk either.
+    async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
+        """Rewrite the tables of a range. For `keys`, remove its stop keys too, and what LevelDB has noted of it."""
+        await self._rewrite(start, end)
+        if not keys:
+            return
+        # Only now: until the deleted records are gone, cursors need the stop keys.
+        at = start
+        while at < end:
+            await self.budget.wait()
+            at = await asyncio.to_thread(self._remove_next_stop_keys, at, end)
+        while not await self._rewrite(start, end):
+            pass
+        async with self._erasing:
+            try:
+                await asyncio.to_thread(leveldb_erasure.erase_keys, self._directory, start, end)
+            except (OSError, ValueError, leveldb_log.OldManifest) as error:
+                raise EngineFailure(f"{self._directory}: {error}") from error
 
-        A table on the last level may hold old values that a snapshot once needed. LevelDB rewrites it only if
-        something lies above it, so a key of each table is written again.
-        """
+    def _remove_next_stop_keys(self, start: bytes, end: bytes) -> bytes:
+        """Remove the stop keys among the first records of a range. Returns where to go on."""
+        try:
+            with self._db.iterator(start=start, stop=end, fill_cache=False) as records:
+                found = [(key, value == STOP_VALUE) for key, value in islice(records, PURGE_STEP)]
+        except plyvel().Error as error:
+            raise failure(error) from error
+        for key in (key for key, is_stop_key in found if is_stop_key):
+            self._remove_stop_keys([key])
+        return found[-1][0] + b"\0" if found else end
+
+    async def _outlast_snapshots(self) -> bool:
+        """Wait until the snapshots that are open now are closed. Returns whether there were any."""
         older = set(self._open_snapshots)
         while older & self._open_snapshots:  # noqa: ASYNC110  # threads close them too
             await asyncio.sleep(PURGE_POLL_S)
+        return bool(older)
+
+    async def _rewrite(self, start: bytes, end: bytes) -> bool:
+        """Compact a range until none of its present tables is left, on the disk either.
+
+        A table on the last level may hold old values that a snapshot once needed. LevelDB rewrites it only if
+        something lies above it, so a key of each table is written again, or deleted again.
+
+        Returns:
+            False if a table may have kept the marker of such a deletion, because LevelDB has merged it by itself
+            while an older snapshot was open.
+        """
+        is_clean = True
+        await self._outlast_snapshots()
         # This waits for the merges that still keep data for those snapshots.
         await asyncio.to_thread(self._compact_step, *_NOWHERE)
         bounds = await asyncio.to_thread(self._bounds)
@@ -422,6 +463,9 @@ class LevelEngine(PlainEngine):
             )
             for at in range(0, len(keys), TOUCHED_KEYS_MAX):
                 await asyncio.to_thread(self._touch, keys[at : at + TOUCHED_KEYS_MAX])
+            if await self._outlast_snapshots():
+                await asyncio.to_thread(self._compact_step, *_NOWHERE)
+                is_clean &= old <= {number for number, _ in self._tables()}
             await self._compact(start, end)
         # LevelDB's own merges may have begun a deeper level meanwhile.
         await self._compact(start, end)
@@ -430,6 +474,7 @@ class LevelEngine(PlainEngine):
             await asyncio.sleep(PURGE_POLL_S)
             # Only after this does LevelDB delete the files that cursors have kept.
             await asyncio.to_thread(self.make_durable)
+        return is_clean
 
     def _touch(self, keys: Sequence[bytes]) -> None:
         """Write keys again as they are."""
@@ -586,6 +631,7 @@ def _open(directory: Path, **options: object) -> Any:
     except (plyvel().Error, leveldb_unmapped.StillMapped) as error:
         raise EngineFailure(f"{context}{error}") from error
     try:
+        leveldb_erasure.finish_erasure(directory)
         first_log = leveldb_log.first_log(directory)
         if cut := leveldb_log.cut_repeats(directory, first_log):
             log.warning(

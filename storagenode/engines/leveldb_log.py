@@ -10,7 +10,7 @@ that is not whole, later files included: what remains is a state that the store 
 """
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -146,6 +146,11 @@ class OldManifest(Exception):
     """The manifest in use is not as it was last written."""
 
 
+def current_manifest(directory: Path) -> Path:
+    """Return the path of the manifest in use. Raises `OSError`, `ValueError`."""
+    return directory / (directory / "CURRENT").read_text("ascii").rstrip("\n")
+
+
 def cut_manifest(directory: Path) -> list[str]:
     """Cut the manifest in use at the first damage; returns its name if it lost something.
 
@@ -153,7 +158,7 @@ def cut_manifest(directory: Path) -> list[str]:
     version that still has everything is as good as a newer one; `first_log` and LevelDB refuse any other.
     """
     try:
-        path = directory / (directory / "CURRENT").read_text("ascii").rstrip("\n")
+        path = current_manifest(directory)
         data = path.read_bytes()
     except (FileNotFoundError, IsADirectoryError, ValueError):
         return []
@@ -227,13 +232,54 @@ def table_bounds(directory: Path, numbers: set[int]) -> dict[int, tuple[bytes, b
     return found
 
 
+def records_without_keys(
+    manifest: bytes, tables: Container[int], start: bytes, end: bytes
+) -> list[tuple[int, bytes]]:
+    """Return the offset and the new content of each record that has a needless key of [start, end).
+
+    Such a key becomes zeros. It is the bound of a table that is not among `tables`, or the place of a level's next
+    compaction, which then begins at the level's first table.
+
+    Raises:
+        OldManifest: One of these records is damaged. It must not get a good checksum.
+    """
+    changed = []
+    fragments: list[tuple[int, int, bytes]] = []
+    for record in _records(manifest, is_verified=False):
+        fragments = [record] if record[1] in (FULL, _FIRST) else [*fragments, record]
+        if record[1] not in (FULL, _LAST):
+            continue
+        edit = bytearray().join(fragment for _, _, fragment in fragments)
+        try:
+            for tag, fields in _changes(memoryview(edit)):
+                if tag == _POINTER or (tag == NEW_FILE and fields[1] not in tables):
+                    for field in fields[1 if tag == _POINTER else 3 :]:
+                        if start <= bytes(key := field[:-_KEY_TRAILER_BYTES]) < end:
+                            key[:] = bytes(len(key))
+        except IndexError as error:
+            raise OldManifest(f"the manifest is damaged before {record[0]}") from error
+        at = 0
+        for behind, kind, old in fragments:
+            new, at = bytes(edit[at : at + len(old)]), at + len(old)
+            if new != old:
+                offset = behind - len(old) - HEADER.size
+                if manifest[offset:behind] != _record(kind, old):
+                    raise OldManifest(f"the manifest is damaged at {offset}")
+                changed.append((offset, _record(kind, new)))
+    return changed
+
+
+def _record(kind: int, data: bytes) -> bytes:
+    return HEADER.pack(masked_crc32c(bytes([kind]) + data), len(data), kind) + data
+
+
 def _log_number(edit: bytes, before: int) -> int:
     """Return the log number that recovery begins with after one more edit. Raises IndexError for a bad edit."""
     numbers: list[int] = [fields[0] for tag, fields in _changes(edit) if tag == _LOG_NUMBER]
     return numbers[-1] if numbers else before
 
 
-def _changes(edit: bytes) -> Iterator[tuple[int, list[Any]]]:
+def _changes(edit: bytes | memoryview) -> Iterator[tuple[int, list[Any]]]:
     """Yield the tag and the fields of each change in a version edit. Raises IndexError for a bad edit."""
     position = 0
 
@@ -248,7 +294,7 @@ def _changes(edit: bytes) -> Iterator[tuple[int, list[Any]]]:
                 return value
             shift += 7
 
-    def string() -> bytes:
+    def string() -> bytes | memoryview:
         nonlocal position
         length = number()
         position += length

@@ -21,7 +21,14 @@ from pathlib import Path
 from typing import Any
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines.leveldb_log import FULL, HEADER, NEW_FILE, NEXT_FILE, masked_crc32c
+from storagenode.engines.leveldb_log import (
+    FULL,
+    HEADER,
+    NEW_FILE,
+    NEXT_FILE,
+    current_manifest,
+    masked_crc32c,
+)
 
 MAPPED_MAX = 1000
 _OPEN_FILES_MAX = (
@@ -101,7 +108,7 @@ def _write(directory: Path, count: int) -> None:
         key = _key(number) + _TAG
         bound = _varint(len(key)) + key
         edit += level + _varint(name) + size_field + bound * 2
-    manifest = directory / (directory / "CURRENT").read_text("ascii").rstrip("\n")
+    manifest = current_manifest(directory)
     header = HEADER.pack(masked_crc32c(bytes([FULL]) + edit), len(edit), FULL)
     with manifest.open("ab") as file:
         file.write(header + edit)  # (a fraction of a block)

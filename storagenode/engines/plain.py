@@ -72,9 +72,9 @@ class PlainEngine(PlainView):
         """Do nothing: deleted keys leave nothing behind."""
         del start, end
 
-    async def purge(self, start: bytes, end: bytes) -> None:
+    async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """Do nothing: there are no files."""
-        del start, end
+        del start, end, keys
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return no work."""

@@ -129,7 +129,7 @@ class BlobEngine(BlobView):
         self._collector.suspect(start, end)
         await self._store.compact(start, end)
 
-    async def purge(self, start: bytes, end: bytes) -> None:
+    async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """Return once no file holds an overwritten or deleted value of a range. Encryption needs this.
 
         Every blob file of the range is rewritten, whatever its garbage, and all retired files must be gone too.
@@ -141,7 +141,7 @@ class BlobEngine(BlobView):
             self._collector.condemn(old)
             await asyncio.sleep(POLL_S)
         await asyncio.to_thread(self._directory.sync_removals)
-        await self._store.purge(start, end)
+        await self._store.purge(start, end, keys=keys)
 
     # --- background work ---
 

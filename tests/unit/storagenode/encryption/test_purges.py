@@ -1,13 +1,16 @@
-"""Old values leave LevelDB's files."""
+"""Old values and deleted keys leave LevelDB's files."""
 
 import asyncio
 import os
+import shutil
 from contextlib import closing
 
 import pytest
 
+from storagenode.engines import leveldb_erasure
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
+from tests.support.stored_bytes import found
 
 
 def holding(folder, text):
@@ -61,3 +64,104 @@ def test_a_purge_fails_rather_than_skip_a_table_that_the_manifest_has_lost(tmp_p
         next(tmp_path.glob("MANIFEST-*")).write_bytes(b"")
         with pytest.raises(EngineFailure, match="lacks table"):
             asyncio.run(engine.purge(b"d", b"e"))
+
+
+GONE = b"\x01\xfeDELETED-KEY"
+LIVE = {b"c": b"before", b"d1 stays": b"within", b"e": b"behind"}
+
+
+def write_and_delete(folder, length=0, compression=None):
+    """Return an engine with deleted keys in its tables, its manifest and both of its `LOG` files."""
+    keys = [b"d%03d%b%b" % (number, GONE, b"." * length) for number in range(100)]
+    for _ in range(2):
+        with closing(LevelEngine(folder, compression)) as engine:
+            for part in (keys[:50], keys[50:], keys):
+                engine.write([(key, b"value") for key in part])
+                engine._db.compact_range(start=part[0], stop=part[-1])
+    engine = LevelEngine(folder, compression)
+    engine.write([(key, b"value") for key in keys])
+    engine._db.compact_range()
+    engine.write([*((key, None) for key in keys), *LIVE.items()])
+    return engine
+
+
+def places(folder):
+    names = (name.rpartition("/")[2] for name in found(folder, [GONE]))
+    return {name.lstrip("0123456789").partition("-")[0] for name in names}
+
+
+def assert_is_whole(folder):
+    with closing(LevelEngine(folder)) as engine:
+        engine._db.compact_range()
+        with closing(engine.iterate(b"a", b"z")) as cursor:
+            assert dict(cursor) == LIVE
+    assert not list(folder.glob("*.erasing"))
+
+
+@pytest.mark.parametrize(
+    ("length", "compression"),
+    [(0, None), (40, "snappy"), (33_000, None)],
+    ids=["short", "compressed", "longer than a block"],
+)
+def test_a_purge_of_keys_leaves_no_deleted_key_in_any_file(tmp_path, length, compression):
+    with closing(write_and_delete(tmp_path, length, compression)) as engine:
+        asyncio.run(engine.purge(b"d", b"e"))
+        assert places(tmp_path) == {".ldb", "MANIFEST", "LOG", "LOG.old"}
+        asyncio.run(engine.purge(b"d", b"e", keys=True))
+        assert places(tmp_path) == set()
+        engine.write(LIVE.items())
+        engine.make_durable()  # LevelDB appends to the manifest that was changed
+    assert_is_whole(tmp_path)
+    assert places(tmp_path) == set()
+
+
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_a_snapshot_that_begins_during_a_purge_keeps_no_deleted_key(tmp_path, is_merged):
+    """The purge deletes keys again, and LevelDB keeps such a marker for an older snapshot."""
+
+    async def scenario(engine):
+        loop, touch, left = asyncio.get_running_loop(), engine._touch, [True, True]
+
+        def touch_under_a_snapshot(keys):
+            snapshot = engine.snapshot()
+            touch(keys)
+            if is_merged and left and left.pop():
+                engine._db.compact_range()
+            loop.call_soon_threadsafe(loop.call_later, 0.05, snapshot.close)
+
+        engine._touch = touch_under_a_snapshot
+        await engine.purge(b"d", b"e", keys=True)
+
+    with closing(write_and_delete(tmp_path)) as engine:
+        asyncio.run(scenario(engine))
+        assert places(tmp_path) == set()
+
+
+def test_a_power_cut_that_tears_a_record_of_the_manifest_is_mended_by_the_next_start(
+    tmp_path, monkeypatch
+):
+    with closing(write_and_delete(tmp_path)) as engine, monkeypatch.context() as patch:
+        patch.setattr(leveldb_erasure, "finish_erasure", lambda _: None)
+        asyncio.run(engine.purge(b"d", b"e", keys=True))
+    (pending,) = tmp_path.glob("*.erasing")
+    manifest = pending.with_suffix("")
+    manifest.write_bytes(manifest.read_bytes().replace(GONE, bytes(6) + GONE[6:], 1))
+
+    pending.rename(tmp_path / "aside")
+    copy = shutil.copytree(tmp_path, tmp_path.with_name(f"{tmp_path.name}-copy"))
+    with pytest.raises(EngineFailure):
+        LevelEngine(copy)
+    (tmp_path / "aside").rename(pending)
+    assert_is_whole(tmp_path)
+    assert places(tmp_path) == set()
+
+
+def test_a_purge_gives_no_damaged_record_of_the_manifest_a_good_checksum(tmp_path):
+    with closing(write_and_delete(tmp_path)) as engine:
+        asyncio.run(engine.purge(b"d", b"e"))
+        (manifest,) = tmp_path.glob("MANIFEST-*")
+        with manifest.open("r+b") as file:
+            file.seek(file.read().index(GONE))
+            file.write(b"?")
+        with pytest.raises(EngineFailure, match="manifest is damaged"):
+            asyncio.run(engine.purge(b"d", b"e", keys=True))

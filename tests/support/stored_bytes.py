@@ -1,0 +1,186 @@
+"""Searches all that lies in a folder for values, in every form in which a stolen disk could show them.
+
+A search of the bare files would miss most keys: LevelDB stores a key as its difference from the one before, may
+compress blocks, cuts its log into blocks, and escapes what it quotes in `LOG`. So its files are also decoded, dead
+records included, by code that shares nothing with the product (its doc/table_format.md and doc/log_format.md).
+"""
+
+import gzip
+import re
+import struct
+from base64 import b32encode, b64decode, b64encode, urlsafe_b64encode
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from hashlib import blake2b, md5, sha1, sha256
+from pathlib import Path
+
+from datamodel.compression import zstd
+from datamodel.items.numbers import encode_number
+
+_TABLE_MAGIC = struct.pack("<Q", 0xDB4775248B80FB57)
+_LOG_BLOCK = 32 << 10
+_TRACE_BYTES_MIN = 8
+"""Shorter traces could be found by chance."""
+
+
+def spellings(data: bytes) -> set[bytes]:
+    """Return bytes as they are, escaped as in a key, in hexadecimal, and in base64 and base32 at each alignment."""
+    found = {data, data.replace(b"\0", b"\0\xff"), data.hex().encode(), data.hex().upper().encode()}
+    for encode, size in ((b64encode, 3), (urlsafe_b64encode, 3), (b32encode, 5)):
+        for at in range(size):
+            found.add(encode(data[at : at + (len(data) - at) // size * size]))
+    return {each for each in found if len(each) >= _TRACE_BYTES_MIN}
+
+
+def key_forms(value: Mapping[str, str | bytes]) -> list[bytes]:
+    """Return an attribute's value as a key holds it, and then as a client sends it. A `B` may be in base64."""
+    ((kind, content),) = value.items()
+    if isinstance(content, bytes):
+        return [content]
+    if kind == "N":
+        return [encode_number(content), content.encode()]
+    return [b64decode(content) if kind == "B" else content.encode()]
+
+
+def traces(
+    *keys: Mapping[str, str | bytes] | tuple[Mapping[str, str | bytes], ...],
+) -> dict[bytes, str]:
+    """Return what would give partition keys away or confirm a guess, each with its description.
+
+    A key is an attribute's value, or a tuple of them for an index with several partition key attributes.
+    """
+    found = {}
+    for key in keys:
+        values = key if isinstance(key, tuple) else (key,)
+        forms = [form for value in values for form in key_forms(value)]
+        assert all(len(form) >= _TRACE_BYTES_MIN for form in forms), f"{key} is too short"
+        in_index = b"".join(
+            key_forms(each)[0].replace(b"\0", b"\0\xff") + b"\0\1" for each in values
+        )
+        for form in (*forms, in_index):
+            for digest in (md5, sha1, sha256, lambda data: blake2b(data, digest_size=16)):
+                # A plain key has eight bytes of the MD5.
+                head = digest(form).digest()[:8]
+                found |= dict.fromkeys(spellings(head), f"a digest of {key}")
+        for form in forms:
+            found |= dict.fromkeys(spellings(form), str(key))
+    return found
+
+
+def found(folder: Path, wanted: Mapping[bytes, str] | Iterable[bytes]) -> dict[str, set[str]]:
+    """Return the files below a folder that show one of these traces, with the descriptions of what they show."""
+    named = wanted if isinstance(wanted, Mapping) else {each: repr(each) for each in wanted}
+    assert named, "nothing is searched for"
+    # Every trace begins with one of these, so most are ruled out by one pass over the file.
+    heads: dict[bytes, list[bytes]] = {}
+    for trace in named:
+        heads.setdefault(trace[:_TRACE_BYTES_MIN], []).append(trace)
+    places = {}
+    for file in folder.rglob("*"):
+        name = str(file.relative_to(folder))
+        data = name.encode()
+        with suppress(FileNotFoundError):
+            if file.is_file():
+                data += b"\n".join(readings(file.name, file.read_bytes()))
+        data = re.sub(rb"\0{4096,}", bytes(64), data)  # logs are allocated ahead
+        hits = {named[t] for head, each in heads.items() if head in data for t in each if t in data}
+        if hits:
+            places[name] = hits
+    return places
+
+
+def readings(name: str, data: bytes) -> Iterator[bytes]:
+    """Yield a file's content as it is, and whatever can be decoded from it without a key."""
+    yield data
+    if data.endswith(_TABLE_MAGIC):
+        for key, value in _table_records(data):
+            yield key + value
+    elif re.fullmatch(r"\d+\.log|MANIFEST-\d+", name):
+        yield from _log_records(data)
+    elif name in ("LOG", "LOG.old"):
+        yield re.sub(rb"\\x([0-9a-f]{2})", lambda hit: bytes([int(hit[1], 16)]), data)
+    elif data.startswith(b"QRA\x01"):
+        yield zstd.decompress(data[20:])
+    elif data.startswith(b"\x1f\x8b"):
+        yield gzip.decompress(data)
+
+
+def stored_records(engine: Path) -> Iterator[tuple[bytes, bytes]]:
+    """Yield every key and value that was put into the tables and logs of a stopped engine, dead or alive."""
+    for file in engine.glob("*.ldb"):
+        for key, value in _table_records(file.read_bytes()):
+            if key[-8] == 1:
+                yield key[:-8], value
+    for file in engine.glob("*.log"):
+        for batch in _log_records(file.read_bytes()):
+            at = 12
+            while at < len(batch):
+                is_put = batch[at]
+                key, at = _string(batch, at + 1)
+                if is_put:
+                    value, at = _string(batch, at)
+                    yield key, value
+
+
+def _varint(data: bytes, at: int) -> tuple[int, int]:
+    value = shift = 0
+    while data[at] & 0x80:
+        value, shift, at = value | (data[at] & 0x7F) << shift, shift + 7, at + 1
+    return value | data[at] << shift, at + 1
+
+
+def _string(data: bytes, at: int) -> tuple[bytes, int]:
+    length, at = _varint(data, at)
+    return data[at : at + length], at + length
+
+
+def _log_records(data: bytes) -> Iterator[bytes]:
+    record = b""
+    for start in range(0, len(data), _LOG_BLOCK):
+        block, at = data[start : start + _LOG_BLOCK], 0
+        while at + 7 <= len(block):
+            length, kind = struct.unpack_from("<HB", block, at + 4)
+            record, at = record + block[at + 7 : at + 7 + length], at + 7 + length
+            if kind in (1, 4):  # a whole record, or its last part
+                yield record
+                record = b""
+
+
+def _table_records(data: bytes) -> Iterator[tuple[bytes, bytes]]:
+    footer = data[-48:]
+    index = footer[_varint(footer, _varint(footer, 0)[1])[1] :]
+    for _, handle in _block_records(data, index):
+        yield from _block_records(data, handle)
+
+
+def _block_records(data: bytes, handle: bytes) -> Iterator[tuple[bytes, bytes]]:
+    offset, at = _varint(handle, 0)
+    end = offset + _varint(handle, at)[0]
+    block = _without_snappy(data[offset:end]) if data[end] else data[offset:end]
+    key, at, end = b"", 0, len(block) - 4 - 4 * int.from_bytes(block[-4:], "little")
+    while at < end:
+        shared, at = _varint(block, at)
+        own, at = _varint(block, at)
+        length, at = _varint(block, at)
+        key, at = key[:shared] + block[at : at + own], at + own + length
+        yield key, block[at - length : at]
+
+
+def _without_snappy(data: bytes) -> bytes:
+    """Decompress a block (snappy's format_description.txt)."""
+    (size, at), plain = _varint(data, 0), bytearray()
+    while at < len(data):
+        kind, length, at = data[at] & 3, data[at] >> 2, at + 1
+        width = (max(length - 59, 0), 1, 2, 4)[kind]
+        number, at = int.from_bytes(data[at : at + width], "little"), at + width
+        if kind == 0:
+            length = (number if width else length) + 1
+            plain += data[at : at + length]
+            at += length
+            continue
+        if kind == 1:
+            number, length = number | length >> 3 << 8, (length & 7) + 3
+        for _ in range(length + 1):
+            plain.append(plain[-number])
+    assert len(plain) == size
+    return bytes(plain)
