@@ -271,6 +271,9 @@ class Admin:
             context,
             on_demand_partitions=options.on_demand_partitions,
             stream_retention_s=options.stream_retention_s,
+            inspect=None
+            if options.is_one_process
+            else partial(open_inspection, context, options.catalog),
         )
         regions = RegionsFeature(
             context, tables.exchanges, options.regions, options.region_deletion_retention_s

@@ -108,6 +108,8 @@ routers under its name; this region's may be among them.
 """
 TIMED_SHARD_IDS: Final = "timed_shard_ids"
 """The setting whose `from_ms` is the time from which new shards have their time in their ids. It never changes."""
+UPGRADING: Final = "upgrading"
+"""The setting that exists while routers or admins of 1.0.0rc1 may still run. It has no values."""
 
 FORMAT: Final = 4
 """The row format that this release reads and writes."""
@@ -171,9 +173,9 @@ class NodeRow:
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
     other nodes, if it names one. `encrypts`: it had a node key when it started. `keeps_deletions`: it
-    remembers those of a global table without other replicas. Every node sets `can_encrypt`, `can_convert` and
-    `can_repair`, since the previous release tests them. Only the node itself writes its row, so no admin can drop
-    any of these.
+    remembers those of a global table without other replicas. `knows_digests`: it can hold a table with a secret.
+    Every node sets `can_encrypt`, `can_convert` and `can_repair`, since the previous release tests them. Only the
+    node itself writes its row, so no admin can drop any of these.
     """
 
     node_id: str
@@ -191,6 +193,7 @@ class NodeRow:
     can_convert: bool = False
     can_repair: bool = False
     keeps_deletions: bool = False
+    knows_digests: bool = True
 
     @property
     def signs(self) -> bool:
@@ -387,6 +390,7 @@ def _node_attributes(row: NodeRow) -> Item:
         **({"can_convert": {"BOOL": True}} if row.can_convert else {}),
         **({"can_repair": {"BOOL": True}} if row.can_repair else {}),
         **({"keeps_deletions": {"BOOL": True}} if row.keeps_deletions else {}),
+        **({"knows_digests": {"BOOL": True}} if row.knows_digests else {}),
         **({"host": text(row.host)} if row.host else {}),
     }
 
@@ -492,6 +496,7 @@ def _parse_node(item: StoredItem) -> NodeRow:
         can_convert="can_convert" in item,
         can_repair="can_repair" in item,
         keeps_deletions="keeps_deletions" in item,
+        knows_digests="knows_digests" in item,
         host=item["host"]["S"] if "host" in item else "",
     )
 

@@ -50,3 +50,6 @@ DISK_REPORTS: Final = 1 << 24
 
 HEALTH: Final = 1 << 22
 """The storage node takes `health_messages`."""
+
+KEYED_DIGESTS: Final = 1 << 25
+"""The router or admin knows tables with a secret (`datamodel.items.key_encoding`)."""

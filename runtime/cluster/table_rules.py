@@ -85,6 +85,7 @@ def table_rules(table: TableDescription) -> TableRules:
         table.is_loading,
         _fence(table),
         table.is_copied,
+        has_digests=bool(table.key_schema.secret),
     )
 
 

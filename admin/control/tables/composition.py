@@ -1,5 +1,7 @@
 """Assembles the parts of an admin that create, change and delete tables."""
 
+from collections.abc import Callable
+
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
 from admin.control.tables.exchanges import Exchanges
@@ -12,7 +14,9 @@ from admin.control.tables.settings_jobs import SettingsJobs, SettingsReconciler
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
 from admin.control.tables.throughput_use import ThroughputUseReconciler
+from admin.control.tables.upgrades import UpgradeReconciler
 from catalog.job_kinds import JobKind
+from runtime.inspection.asking import Inspection
 from runtime.triggers.store import TriggerStore
 
 
@@ -30,6 +34,7 @@ class TablesFeature(Feature):
         *,
         on_demand_partitions: int,
         stream_retention_s: float,
+        inspect: Callable[[], Inspection] | None,
     ) -> None:
         catalog, client, platform = context.catalog, context.client, context.platform
         clock = platform.wall_clock
@@ -53,6 +58,7 @@ class TablesFeature(Feature):
             StreamReconciler(catalog, context.platform.deletion_clock, stream_retention_s),
             PolicyReconciler(catalog),
             migrations,
+            UpgradeReconciler(catalog, inspect),
             ThroughputUseReconciler(catalog, client),
             SettingsReconciler(catalog, clock),
         )

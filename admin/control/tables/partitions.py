@@ -45,6 +45,7 @@ from proto.wire.places import ReplicaAddress
 from runtime.cluster.catalog import CatalogClient, RowWrite, insert, remove, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.new_tables import older_nodes
 from runtime.cluster.table_rules import encode_rules, table_rules
 
 log = logging.getLogger(__name__)
@@ -110,8 +111,11 @@ class PartitionLifecycle:
             The job as it goes on.
 
         Raises:
-            NotYet: No node is known.
+            NotYet: No node is known, or one cannot hold the table.
         """
+        if table.key_schema.secret and (older := older_nodes(self._catalog.view)):
+            # It would drop the secret from the first rules. Later it is kept out by the version of the state.
+            raise NotYet(f"storage node {older[0]} must be upgraded first")
         kept = {name: value for name, value in job.args.items() if name not in _PLACING}
         text = str(job.args.get("counts", "")) or _counts_text(counts)
         wanted = _parse_counts(text)

@@ -22,6 +22,7 @@ from storagenode.replicas.log_entries import (
     Split,
     WriteOutcome,
     encode_entry,
+    version_for,
 )
 from storagenode.transactions.transaction_state import TransactionChange
 
@@ -151,7 +152,7 @@ class Draft:
         if not self.outcomes and not self._says_more():
             return None
         entry = Entry(
-            self.version,
+            self.version if self.feed is None else version_for(self.feed.rules, self.version),
             self.timestamp,
             self.item_count,
             self.size_bytes,

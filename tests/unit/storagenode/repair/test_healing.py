@@ -453,7 +453,7 @@ def test_a_snapshot_of_a_newer_release_is_not_taken(tmp_path, monkeypatch, caplo
         monkeypatch.setattr(snapshots, "check_records", lambda records: None)
     else:
         monkeypatch.setattr(
-            snapshot_sending, "encode_state", lambda state: msgspec.msgpack.encode([3, "new"])
+            snapshot_sending, "encode_state", lambda state: msgspec.msgpack.encode([4, "new"])
         )
     assert not rig.fetch()
     assert "version" in caplog.records[-1].reason
