@@ -24,7 +24,6 @@ observed on the service (`datamodel.items.local_indexes` has those that both kin
 from base64 import b64encode
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from hashlib import md5
 from typing import Final, Literal, TypeAlias
 
 from datamodel.items.attribute_values import AttributeValue
@@ -193,37 +192,6 @@ def _prefix(table_id: int, number: int, secret: bytes, partition: bytes) -> byte
     if secret:
         return digest_prefix(table_id, number, secret, partition)
     return plain_head(table_id, number, partition) + partition
-
-
-def item_key_of_index_entry(entry_key: bytes, attributes: int) -> bytes | None:
-    """The key in its table of the item that an entry stands for; None if these bytes are no entry's key.
-
-    Args:
-        entry_key: The entry's keyspace key.
-        attributes: How many key attributes the index has.
-    """
-    at = KEYSPACE_SIZE + HASH_SIZE
-    for _ in range(attributes):
-        at = _behind_value(entry_key, at)
-    behind = _behind_value(entry_key, at)
-    if behind < 0:
-        return None
-    partition = entry_key[at : behind - 2].replace(b"\x00\xff", b"\x00")
-    digest = md5(partition, usedforsecurity=False).digest()
-    # (The index's number is the last part of the keyspace, and the table's own is 0.)
-    return entry_key[: KEYSPACE_SIZE - 2] + b"\0\0" + digest[:HASH_SIZE] + entry_key[at:]
-
-
-def _behind_value(key: bytes, at: int) -> int:
-    """Where the value that begins at `at` has ended, its end mark included; -1 if it does not end."""
-    while at >= 0:
-        at = key.find(0, at)
-        if at < 0 or key[at + 1 : at + 2] == b"\x01":
-            return -1 if at < 0 else at + 2
-        if key[at + 1 : at + 2] != b"\xff":
-            return -1
-        at += 2
-    return -1
 
 
 def index_prefix(

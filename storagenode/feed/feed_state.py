@@ -212,7 +212,7 @@ def compared(state: FeedState) -> object:
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
     those. For the same reason, it has no `parent_opened_ms`, `forgotten_us`, `recoveries`, beginning of an
-    archive, or anything of repairs or of triggers.
+    archive, or anything of repairs, of triggers or of the table's secret.
     """
     shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
     sent = [msgspec.structs.astuple(each)[:5] for each in state.sent]
@@ -220,7 +220,7 @@ def compared(state: FeedState) -> object:
     rules = state.rules
     if rules is not None:
         indexes = [
-            each if each.vector else msgspec.structs.astuple(each)[:-1]
+            msgspec.structs.astuple(each)[: 7 if each.vector else 6]
             for each in rules.global_indexes
         ]
         replication = rules.replication and msgspec.structs.astuple(rules.replication)[:3]
@@ -229,10 +229,10 @@ def compared(state: FeedState) -> object:
     _, *others, archived = msgspec.structs.astuple(state)[:10]
     archived = archived and msgspec.structs.astuple(archived)[:-2]
     if rules is not None and (rules.fence or rules.is_copied):
-        return [rules, *others, archived]
+        return [msgspec.structs.astuple(rules)[:12], *others, archived]
     if rules is not None and (rules.archive or rules.is_loading):
-        return [msgspec.structs.astuple(rules)[:-2], *others, archived]
-    return [None if rules is None else msgspec.structs.astuple(rules)[:-4], *others]
+        return [msgspec.structs.astuple(rules)[:10], *others, archived]
+    return [None if rules is None else msgspec.structs.astuple(rules)[:8], *others]
 
 
 def remembered(batch: FeedBatch) -> list[FeedBatch]:

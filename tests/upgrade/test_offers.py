@@ -45,6 +45,8 @@ OF_OLD_FORMATS = re.compile(
     r"|DescribeTableResponse\.why_nodes_are_old|FetchSnapshotRequest\.crc32)\b"
 )
 """What held a storage node at a format of releases 0.x, or spoke with one."""
+OF_PLAIN_ENTRIES = re.compile(r"grpc \S+\.EntryDigests(Request\.attributes|Chunk\.takes_ranges) ")
+"""What storage nodes said to one another while an index entry's key held its item's key."""
 
 
 @pytest.fixture(scope="module")
@@ -58,5 +60,6 @@ def test_what_was_offered_is_still_there(today, kind):
     recorded = {line for line in lines if line.startswith(f"{kind} ")} - WITHDRAWN
     recorded -= set(filter(OF_0_X_REGIONS.match, recorded))
     recorded -= set(filter(OF_OLD_FORMATS.match, recorded))
+    recorded -= set(filter(OF_PLAIN_ENTRIES.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

@@ -30,7 +30,6 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from datamodel.errors import MalformedItem
-from datamodel.items.global_indexes import item_key_of_index_entry
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start, table_range
 from datamodel.items.stored_items import LockedRecord, open_record, record_size
@@ -48,10 +47,10 @@ from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes.entry_digests import (
-    Differences,
     DigestTally,
     differences,
     expected_entry,
+    item_key_reader,
     stored_entry_digest,
 )
 from storagenode.workers.global_indexes.feeder import IndexFeeder, Target
@@ -73,7 +72,7 @@ SCHEDULED_WEIGHT: Final = 10
 """An entry of a scheduled comparison counts as so many. That divides both its rate and the length of its steps."""
 SCHEDULED_S_MAX: Final = 6 * 3600.0
 """How long a scheduled comparison may hold one snapshot of the engine: a change of keys waits for those."""
-PASSED_OVER: Final = 0.1
+PASSED_OVER: Final = 0.3
 """The cost of skipping an entry of another partition's item, as a fraction of the cost of a digest."""
 ENTRY_BYTES: Final = 8 << 10
 """A large record counts as one more entry for each multiple of this size."""
@@ -329,16 +328,15 @@ class IndexComparer:
                 "settled": part.settled,
             },
         )
-        await self._repair(replica, target, found)
+        # A wrong entry may name a wrong item, so the table's word goes first.
+        named = both.found.items | both.expected.items
+        await self._repair(replica, target, {key: named[key] for key in found.keys})
         return part
 
-    async def _repair(self, replica: Replica, target: Target, found: Differences) -> None:
-        if not found.keys:
+    async def _repair(self, replica: Replica, target: Target, items: dict[bytes, bytes]) -> None:
+        if not items:
             return
         done = asyncio.Event()
-        attributes = len(target.rule.partition_keys) + len(target.rule.sort_keys)
-        # A key that is not a valid entry key belongs to no item.
-        items = {key: item_key_of_index_entry(key, attributes) or b"" for key in found.keys}
         target.repair(items, done.set)
         refused = "the index does not take what was missing"
         await self._until(replica, target, done, REPAIR_S, refused)
@@ -452,7 +450,8 @@ class IndexComparer:
             start=items.start,
             end=items.end,
             index_end=target.end,
-            attributes=len(target.rule.partition_keys) + len(target.rule.sort_keys),
+            key_names=replica.feed.rules.key_names if replica.feed.rules else (),
+            secret=target.rule.secret,
             listed=sorted(listed),
             is_scheduled=is_scheduled,
             entries_start=items.entries_start,
@@ -467,9 +466,12 @@ class IndexComparer:
             chunks = self._ask(node.grpc, request)
             try:
                 async with asyncio.timeout(ANSWER_S):
-                    await anext(chunks)
+                    first = await anext(chunks)
             except (NotComparable, TimeoutError, StopAsyncIteration):
                 continue  # not the leader, or not there
+            if not first.names_items:
+                await chunks.aclose()
+                raise NotComparable(f"storage node {node.name} must be upgraded first")
             # The child of a split at just this position is not stopped, so the target may have later changes of it.
             if any(
                 s.position <= stop.at and s.child.start < items.end for s in replica.past_splits
@@ -510,7 +512,7 @@ class IndexComparer:
                         continue
                     place = bisect_right(starts, entry[0]) - 1
                     if place >= 0 and entry[0] < targets[place].end:
-                        expected[targets[place]].add(*entry)
+                        expected[targets[place]].add(*entry, key)
                 await throttle.step(len(indexes) + len(record) // ENTRY_BYTES, key)
         finally:
             cursor.close()
@@ -524,6 +526,8 @@ class IndexComparer:
             NotComparable: It is not, or does not stand where its source says.
         """
         replica = self._leading(request.group)
+        if not request.key_names:
+            raise NotComparable("the node that asks must be upgraded first")
         at = replica.stands_at(request.source)
         if (at.upto, at.upto_key) != (request.position, request.backfill_key):
             raise NotComparable(f"stands at {at.upto}, not at {request.position}")
@@ -534,7 +538,7 @@ class IndexComparer:
         throttle = self._throttle(replica, is_scheduled=request.is_scheduled)
         snapshot = self._engine.snapshot()
         try:
-            yield control_pb2.EntryDigestsChunk(takes_ranges=True)
+            yield control_pb2.EntryDigestsChunk(names_items=True)
             async for chunk in _read_entries(
                 replica.table_id, entries, snapshot, request, throttle
             ):
@@ -566,7 +570,8 @@ async def _collect(chunks: Chunks, tally: DigestTally, throttle: "_Throttle") ->
         throttle.check()
         if chunk.expired_at:
             raise PieceExpired(entry_key=chunk.expired_at)
-        tally.entries.update((entry.key, entry.digest) for entry in chunk.entries)
+        for entry in chunk.entries:
+            tally.entries[entry.key], tally.items[entry.key] = entry.digest, entry.item_key
         if chunk.buckets:
             try:
                 tally.load(chunk.buckets)
@@ -592,8 +597,9 @@ async def _read_entries(
 ) -> Chunks:
     tally = DigestTally(request.listed)
     chunk = control_pb2.EntryDigestsChunk()
-    start, end, attributes = request.start, request.end, request.attributes
-    # A key that is not a valid entry key must be in some partition's tally, or it would never be found.
+    start, end = request.start, request.end
+    item_key_in = item_key_reader(table_id, request.key_names, request.secret)
+    # An entry that names no item must be in some partition's tally, or it would never be found.
     nowhere = table_range(table_id)[0]
     told_at = 0.0
     cursor = snapshot.walk(*entries)
@@ -602,14 +608,17 @@ async def _read_entries(
             key = found[len(DATA) :]
             if record is None:
                 await throttle.step(STEP_ENTRIES)
-            elif start <= (item_key_of_index_entry(key, attributes) or nowhere) < end:
-                body = open_record(record, "index entry")
-                digest = stored_entry_digest(key, body, record_size(record))
-                if tally.add(key, digest):
-                    chunk.entries.add(key=key, digest=digest)
-                await throttle.step(1 + len(record) // ENTRY_BYTES, key)
             else:
-                await throttle.step(PASSED_OVER + len(record) // ENTRY_BYTES, key)
+                body = open_record(record, "index entry")
+                item_key = item_key_in(body)
+                is_ours = start <= (item_key or nowhere) < end
+                if is_ours:
+                    digest = stored_entry_digest(key, body, record_size(record))
+                    if tally.add(key, digest, item_key):
+                        chunk.entries.add(key=key, digest=digest, item_key=item_key)
+                await throttle.step(
+                    (1 if is_ours else PASSED_OVER) + len(record) // ENTRY_BYTES, key
+                )
             if len(chunk.entries) >= CHUNK_ENTRIES or throttle.entries - told_at >= SIGN_OF_LIFE:
                 told_at = throttle.entries
                 yield chunk

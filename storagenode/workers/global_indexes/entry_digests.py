@@ -13,17 +13,19 @@ equal have one digest.
 """
 
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final
 
+import msgspec
 from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import MalformedItem
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, comparable_item, decode_item, item_size
+from datamodel.items.key_encoding import KeyType, key_bytes, partition_prefix
 from proto.wire.feed_messages import GlobalIndexRule
 
 BUCKETS: Final = 4096
@@ -45,6 +47,27 @@ def stored_entry_digest(key: bytes, body: bytes, size: int) -> bytes:
         return entry_digest(key, decode_item(body), size)
     except MalformedItem:
         return blake2b(body, digest_size=DIGEST_SIZE, person=b"no item").digest()
+
+
+def item_key_reader(
+    table_id: int, key_names: Sequence[str], secret: bytes
+) -> Callable[[bytes], bytes]:
+    """Return a function from an entry's body to its item's keyspace key; empty if the body has no valid key.
+
+    It decodes the key attributes alone: each entry is read once for each partition of its table.
+    """
+    names = {f"key{place}": name for place, name in enumerate(key_names)}
+    form = msgspec.defstruct("Key", [(field, dict[KeyType, str]) for field in names], rename=names)
+    decode = msgspec.json.Decoder(form).decode
+
+    def item_key(body: bytes) -> bytes:
+        try:
+            partition, *sort = map(key_bytes, msgspec.structs.astuple(decode(body)))
+        except (msgspec.MsgspecError, ValueError, LookupError, RecursionError):
+            return b""
+        return b"".join((partition_prefix(table_id, secret, partition), *sort))
+
+    return item_key
 
 
 def expected_entry(
@@ -71,12 +94,14 @@ class DigestTally:
     Attributes:
         listed: Buckets whose entries are kept one by one.
         entries: The digests of those entries, by key.
+        items: The keys of their items, likewise.
     """
 
     def __init__(self, listed: Iterable[int] = ()) -> None:
         """Create, without entries."""
         self.listed = frozenset(listed)
         self.entries: dict[bytes, bytes] = {}
+        self.items: dict[bytes, bytes] = {}
         self._counts = [0] * BUCKETS
         self._digests = [0] * BUCKETS
 
@@ -85,14 +110,14 @@ class DigestTally:
         """The total of entries."""
         return sum(self._counts)
 
-    def add(self, key: bytes, digest: bytes) -> bool:
+    def add(self, key: bytes, digest: bytes, item_key: bytes) -> bool:
         """Add an entry; return whether it is also kept in `entries`."""
         bucket = crc32(key) % BUCKETS
         self._counts[bucket] += 1
         self._digests[bucket] ^= int.from_bytes(digest, "big")
         if bucket not in self.listed:
             return False
-        self.entries[key] = digest
+        self.entries[key], self.items[key] = digest, item_key
         return True
 
     def encoded(self) -> bytes:

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from datamodel.items.global_indexes import index_entry_key, item_key_of_index_entry
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import index_of_key
 from datamodel.items.stored_items import open_record, pack_record
@@ -112,14 +111,8 @@ def harm(engine: Engine) -> None:
     item["w"] = {"S": "not what was written"}
     engine.put(b"d" + second[0], pack_record(encode_item(item), item_size(item), 1, 1))
     # Of an item that there never was.
-    table_id = int.from_bytes(third[0][:8], "big")
-    item_key = item_key_of_index_entry(third[0], 1)
-    assert item_key is not None
     ghost = decode_item(open_record(third[1])) | {"sk": {"S": "ghost"}}
-    key = index_entry_key(
-        table_id, 1, [("g", "S")], (), ghost, item_key[:-4] + b"ghost", secret=b""
-    )
-    assert key is not None
+    key = third[0][:-5] + b"ghost"
     engine.put(b"d" + key, pack_record(encode_item(ghost), item_size(ghost), 1, 1))
     for key, _ in entries(engine, 3)[:5]:
         engine.delete(b"d" + key)

@@ -4,6 +4,7 @@ import pytest
 from msgspec import msgpack, structs
 
 from datamodel.errors import Corruption
+from datamodel.items.vectors import VectorSpec
 from proto.wire.feed_messages import (
     BACKFILL_DONE,
     FeedRecord,
@@ -183,7 +184,15 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
     )
     assert msgpack.decode(bytes.fromhex("95a17200c401ff0000"), type=SentTo) == shared.sent[0]
     copied = first_state(TableRules(2, ["pk"], is_copied=True), 5)
-    assert msgpack.encode(compared(copied)) == msgpack.encode(structs.astuple(copied)[:10])
+    assert msgpack.encode(compared(copied)).hex() == (
+        "9a9c0291a2706b90c0c090c0c2a0c200c300909000c401ff009090c0"
+    )
+    vectors = first_state(
+        TableRules(2, ["pk"], [structs.replace(INDEX, vector=VectorSpec("v", 2, "COSINE"))]), 5
+    )
+    assert msgpack.encode(compared(vectors)).hex() == (
+        "99980291a2706b919701a462792d679192a167a15390c0c294a17602a6434f53494e4590c0c090c0c200909000c401ff009090"
+    )
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
     assert msgpack.encode([[1, "by-g", [("g", "S")], [], None, False]]) in indexed
 

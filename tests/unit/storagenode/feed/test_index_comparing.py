@@ -10,7 +10,7 @@ from msgspec import structs
 
 from catalog.rows import NodeRow, PartitionRow, ReplicaRow
 from catalog.stored_rows import row_key
-from datamodel.items.global_indexes import index_entry_key, item_key_of_index_entry
+from datamodel.items.global_indexes import index_entry_key
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import KeySchema, encode_key
 from datamodel.items.stored_items import LockedRecord, open_record, pack_record
@@ -29,6 +29,7 @@ from storagenode.workers.global_indexes.entry_digests import (
     differences,
     entry_digest,
     expected_entry,
+    item_key_reader,
     stored_entry_digest,
 )
 from storagenode.workers.global_indexes.pieces import ComparedPart, NotComparable
@@ -36,44 +37,52 @@ from tests.support.expiring import expire_after
 from tests.unit.storagenode.feed.test_global_indexes import (
     END,
     RULE,
-    SCHEMA,
+    SECRET,
     START,
     TABLE,
     Node,
     Source,
     Target,
+    entry,
     item,
     key,
 )
 
 RULES = {
     "all": RULE,
-    "keys": GlobalIndexRule(1, "k", [("g", "S")], attributes=["pk", "g"]),
+    "keys": GlobalIndexRule(1, "k", [("g", "S")], attributes=["pk", "g"], secret=SECRET),
     "several": GlobalIndexRule(
-        1, "m", [("g", "S"), ("h", "N")], [("b", "B")], ["pk", "g", "h", "b", "v"]
+        1, "m", [("g", "S"), ("h", "N")], [("b", "B")], ["pk", "g", "h", "b", "v"], secret=SECRET
     ),
 }
 
 # --- the pure part ---
 
 
-@pytest.mark.parametrize("name", ["a", "a\0b", "\0", "\0\0\x01", "ÿ"])
-@pytest.mark.parametrize("sort", [None, "", "s\0\x01", "\0"])
-def test_an_entry_names_its_item(name, sort):
-    schema = SCHEMA if sort is None else KeySchema("pk", "S", "sk", "S")
-    found = item(name, sk={"S": sort or ""}, g={"S": "\0g\0"}, h={"N": "-1.5"}, b={"B": "AAAB"})
-    item_key = encode_key(TABLE, schema, found)
-    for rule in RULES.values():
-        parts = rule.partition_keys, rule.sort_keys
-        entry_key = index_entry_key(TABLE, 1, *parts, found, item_key, secret=b"")
-        assert item_key_of_index_entry(entry_key, sum(map(len, parts))) == item_key
+@pytest.mark.parametrize("secret", [b"", SECRET], ids=["plain", "digests"])
+@pytest.mark.parametrize("sort", [None, {"S": "s\0\x01"}, {"N": "-1.5"}, {"B": "AAAB"}])
+def test_an_entry_names_its_item(sort, secret):
+    schema = KeySchema("pk", "S", *(("sk", *sort) if sort else ()), secret=secret)
+    found = {"g": {"S": "g"}, "sk": sort or {"S": "no key"}, **item("a\0b")}
+    named = item_key_reader(TABLE, schema.names, secret)(encode_item(found))
+    assert named == encode_key(TABLE, schema, found)
 
 
 @pytest.mark.parametrize(
-    "rest", [b"", b"abc", b"g\0\x01", b"g\0\x01pk", b"g\0\x02pk\0\x01", b"g\0"]
+    "body",
+    [
+        b"",
+        b"[]",
+        b"{}",
+        b'{"pk":1}',
+        b'{"pk":{}}',
+        b'{"pk":{"S":1}}',
+        b'{"pk":{"N":"x"}}',
+        b'{"pk":{"NULL":true}}',
+    ],
 )
-def test_bytes_that_are_no_entrys_key_name_nothing(rest):
-    assert item_key_of_index_entry(START + b"hash--8-" + rest, 1) is None
+def test_a_body_without_a_valid_key_names_nothing(body):
+    assert item_key_reader(TABLE, ["pk"], SECRET)(body) == b""
 
 
 def test_equal_items_have_one_digest_and_others_do_not():
@@ -95,7 +104,7 @@ def test_equal_items_have_one_digest_and_others_do_not():
 
 def test_an_item_is_expected_where_the_index_has_it():
     found = item("a", g={"S": "x"}, w={"S": "more"})
-    entry_key = index_entry_key(TABLE, 1, RULE.partition_keys, (), found, key("a"), secret=b"")
+    entry_key = index_entry_key(TABLE, 1, RULE.partition_keys, (), found, key("a"), secret=SECRET)
     assert expected_entry(TABLE, RULE, key("a"), found) == (
         entry_key, entry_digest(entry_key, found, item_size(found)),
     )  # fmt: skip
@@ -111,12 +120,12 @@ def test_tallies_do_not_depend_on_order_and_tell_buckets_that_differ():
     entries = {b"%d" % n: b"%016d" % n for n in range(10_000)}
     one, other = DigestTally(), DigestTally()
     for name, digest in entries.items():
-        one.add(name, digest)
+        one.add(name, digest, b"")
     for name, digest in reversed(entries.items()):
         if name != b"77":
-            other.add(name, digest)
+            other.add(name, digest, b"")
     (bucket,) = one.differing(other)
-    other.add(b"77", entries[b"77"])
+    other.add(b"77", entries[b"77"], b"")
     assert one.differing(other) == []
     copy = DigestTally()
     copy.load(one.encoded())
@@ -125,7 +134,7 @@ def test_tallies_do_not_depend_on_order_and_tell_buckets_that_differ():
     with pytest.raises(ValueError, match="no tally"):
         copy.load(b"short")
     listing = DigestTally([bucket])
-    kept = [name for name, digest in entries.items() if listing.add(name, digest)]
+    kept = [name for name, digest in entries.items() if listing.add(name, digest, b"")]
     assert b"77" in kept
     assert list(listing.entries) == kept
     everything = list(range(BUCKETS))
@@ -281,6 +290,54 @@ def test_what_differs_is_told_and_put_right_while_writes_go_on(rule):
     assert pair.comparer.mismatches == 4
 
 
+@pytest.mark.parametrize("body", [b"{}", encode_item(item("sparse", g={"S": "x"}))])
+def test_an_entry_that_names_no_item_or_a_wrong_one_is_made_from_the_right_one(body):
+    pair = Pair()
+    pair.fill()
+    right = {name: open_record(record) for name, record in pair.entries().items()}
+    pair.target.engine.write([(DATA + min(right), pack_record(body, 10, 1, 1))])
+    (part,) = pair.compare()
+    assert (part.missing, part.surplus, part.wrong) == (0, 0, 1)
+    assert {name: open_record(record) for name, record in pair.entries().items()} == right
+
+
+def test_the_repair_of_a_surplus_entry_keeps_it_if_its_item_has_come_meanwhile():
+    pair = Pair()
+    pair.fill()
+    early = entry("late", "x")
+    pair.target.engine.write([(DATA + early.key, pack_record(early.body, 10, 1, 1))])
+    repair = comparing.Target.repair
+
+    def after_a_write(target, *arguments):
+        pair.source.put("late", g={"S": "x"})
+        repair(target, *arguments)
+
+    with mock.patch.object(comparing.Target, "repair", after_a_write):
+        (part,) = pair.compare()
+    assert part.surplus == 1
+    assert early.key in pair.entries()
+
+
+def test_nodes_of_two_releases_compare_nothing():
+    pair = Pair()
+    pair.fill()
+    pair.target.engine.write([(DATA + name, None) for name in pair.entries()])
+    digests = pair.answering.digests
+
+    async def older_answer(_request):
+        yield control_pb2.EntryDigestsChunk()
+
+    def older_question(request):
+        request.ClearField("key_names")
+        return digests(request)
+
+    for older, reason in ((older_answer, "n2 must be upgraded"), (older_question, "no leader")):
+        pair.answering.digests = older
+        with pytest.raises(NotComparable, match=reason):
+            pair.compare()
+    assert not pair.entries()
+
+
 def test_more_than_is_looked_at_in_one_go_takes_several(monkeypatch):
     monkeypatch.setattr(comparing, "LISTED_MAX", 5)
     pair = Pair()
@@ -330,7 +387,7 @@ def test_a_source_that_does_not_lead_compares_nothing():
 def test_a_target_that_stands_elsewhere_is_not_compared():
     pair = Pair()
     pair.fill()
-    request = control_pb2.EntryDigestsRequest(group=70, source=7, position=11, attributes=1)
+    request = control_pb2.EntryDigestsRequest(group=70, source=7, position=11, key_names=["pk"])
 
     async def ask():
         return [chunk async for chunk in pair.answering.digests(request)]
@@ -451,9 +508,9 @@ def test_a_repair_ends_when_the_leadership_lapses_between_two_polls():
 def test_a_repair_leaves_the_entries_of_items_that_were_split_off_alone():
     pair = Pair()
     pair.fill()
-    entry = next(iter(pair.entries()))
-    item_key = item_key_of_index_entry(entry, 1)
-    pair.target.engine.write([(DATA + entry, pack_record(b"{}", 10, 1, 1))])
+    place = next(iter(pair.entries()))
+    item_key = item_key_reader(TABLE, ["pk"], SECRET)(open_record(pair.entries()[place]))
+    pair.target.engine.write([(DATA + place, pack_record(b"{}", 10, 1, 1))])
 
     def split_and_move_away():
         if len(pair.asked) == 4:
@@ -462,7 +519,7 @@ def test_a_repair_leaves_the_entries_of_items_that_were_split_off_alone():
 
     with pytest.raises(NotComparable, match="was split"):
         pair.compare(split_and_move_away)
-    assert entry in pair.entries()
+    assert place in pair.entries()
 
 
 @pytest.mark.parametrize("sides", [["source"], ["target"], ["source", "target"]])

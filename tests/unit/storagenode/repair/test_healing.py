@@ -422,7 +422,7 @@ def test_a_log_entry_of_a_newer_release_waits_in_the_log(tmp_path, monkeypatch, 
     async def run():
         rig = Rig(tmp_path, monkeypatch)
         before, stands_at = items(rig.engine), rig.replica.applied_index
-        newer = msgspec.msgpack.encode([3, "anything"])
+        newer = msgspec.msgpack.encode([4, "anything"])
         if is_installing:
             rig.replica.begin_install()
             rig.apply(stands_at + 1, 1, newer)
