@@ -59,6 +59,7 @@ from runtime.audit.table import TrailTable
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.key_names import KeyReader
 from runtime.cluster.stretch import StretchConnection
 from runtime.inspection.asking import Inspection
 from runtime.process import channels
@@ -280,7 +281,8 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         view = await self._view_with_own(request.table_name, context, _ELSEWHERE)
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         status = await self._status(view, reports, request.table_name, {})
-        answer = await hot_partitions(self._nodes, view, status.partitions, request)
+        keys = KeyReader(self._client, view)
+        answer = await hot_partitions(self._nodes, keys, view, status.partitions, request)
         answer.tables.extend(table_uses(view, await fetch_usage(self._client), request.table_name))
         return answer
 

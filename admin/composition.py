@@ -61,6 +61,7 @@ from catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimit
 from proto.wire.features import USES_STRETCH
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.cluster.catalog import READ_TIMEOUT_S, CatalogClient
+from runtime.cluster.key_names import KeyReader
 from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.history.history import History
 from runtime.process.access import AccessOptions, has_needed_key, may_be_ready
@@ -385,6 +386,7 @@ class Admin:
         return Advisor(
             self.catalog,
             self._nodes,
+            KeyReader(self._client, self.catalog.view),
             self.history,
             lambda name: self.gate.allows("cloudwatch:GetInsightRuleReport", rules + name),
             lambda: self.gate.allows("quorate:HotPartitions", self.gate.resource),

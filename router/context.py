@@ -471,8 +471,7 @@ class Call:
             self.services.note_slow(self, self.started, error.code, None)
         events.count_failure(self.services.count_event, self._metrics, self.tally, error)
         if self.watched is not None:
-            entry, key, index, is_item = self.watched
-            events.note_throttled(entry, error, (key,), index, are_items=is_item)
+            events.note_throttled_call(self.watched, error)
         if self.context.is_observed:
             self.services.access.finished(self, b"", error)
         self._reply(status, body)

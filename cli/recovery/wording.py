@@ -13,14 +13,13 @@ from cli.recovery.plan import Plan
 from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
 from cli.recovery.survey import Survey
 from datamodel.formatting import iso_time_ms
+from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
-from datamodel.items.shown_keys import shown_key
+from datamodel.items.shown_keys import position_of, shown_key
 from datamodel.plurals import counted
 from proto import control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
-_HASH_BYTES: Final = 8
-"""The bytes of a key that give its place in the table's hash range. More would not change a percentage."""
 _TRANSACTIONS: Final = (
     "A transaction that touched these partitions after that time may be left done in part."
 )
@@ -165,6 +164,12 @@ class _Names:
     def __init__(self, survey: Survey) -> None:
         self._view = survey.catalog
         self._owners = PartitionOwners(survey.catalog)
+        self._attributes = {
+            named.key: decode_item(named.attributes)
+            for report in survey.disks.values()
+            for transaction in report.transactions
+            for named in transaction.named
+        }
 
     def of(self, partition: PartitionRow | control_pb2.Partition) -> str:
         group, table_id = partition.group, partition.table_id
@@ -185,7 +190,9 @@ class _Names:
         table = self._view.tables_by_id.get(table_id)
         if table is None:
             return f"an item of the deleted table {self._owners.table_name(table_id) or table_id}"
-        return "" if is_system(table) else f"{table.name} {shown_key(key, table.key_schema)}"
+        return (
+            "" if is_system(table) else f"{table.name} {shown_key(key, self._attributes.get(key))}"
+        )
 
 
 def _share(row: PartitionRow, start: bytes, end: bytes) -> str:
@@ -193,9 +200,6 @@ def _share(row: PartitionRow, start: bytes, end: bytes) -> str:
     prefix = table_range(row.table_id, row.index)[0]
 
     def percent(key: bytes) -> float:
-        if not key.startswith(prefix):
-            return 100.0
-        digits = key[len(prefix) :][:_HASH_BYTES].ljust(_HASH_BYTES, b"\0")
-        return 100 * int.from_bytes(digits, "big") / (1 << 8 * _HASH_BYTES)
+        return 100 * position_of(key) if key.startswith(prefix) else 100.0
 
     return f"keys from {percent(start):.4g} % to {percent(end):.4g} %"

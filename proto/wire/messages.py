@@ -186,7 +186,8 @@ class Discover(msgspec.Struct, array_like=True, tag=10, gc=False, frozen=True):
 
 class Get(msgspec.Struct, array_like=True, tag=11, gc=False):
     """Read one stored item. `strong` asks the leader; otherwise any replica answers that has applied the group's
-    log up to `after` (set by `cluster_client`; 0: any). `answer_max`: see `answer_sizes`.
+    log up to `after` (set by `cluster_client`; 0: any). `answer_max`: see `answer_sizes`. `attributes` are those
+    of the key as JSON, if the sender has them: they name a hot key even if it has no item.
     """
 
     id: int
@@ -196,6 +197,7 @@ class Get(msgspec.Struct, array_like=True, tag=11, gc=False):
     timeout_ms: int = 0
     after: int = 0
     answer_max: int = 0
+    attributes: bytes = b""
 
 
 class GetEach(msgspec.Struct, array_like=True, tag=19, gc=False):
@@ -209,6 +211,7 @@ class GetEach(msgspec.Struct, array_like=True, tag=19, gc=False):
     timeout_ms: int = 0
     after: int = 0
     answer_max: int = 0
+    attributes: list[bytes] = []
 
     @property
     def start(self) -> bytes:
@@ -270,7 +273,8 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
             hold.
         sources_wait_ms: How long to wait for that at most; then the answer is `Page.is_stale`.
         nearest: Search a vector index instead; only its leader does, or a follower that it asks.
-        passes_fence: For the admin that copies the table: read also behind a fence, and count as no client's load.
+        passes_fence: For the cluster's own reads, as of a copy: read also behind a fence, and count as no load.
+        attributes: As of `Get`: the partition key that all of the range has.
     """
 
     id: int
@@ -295,6 +299,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
     answer_max: int = 0
     nearest: Nearest | None = None
     passes_fence: bool = False
+    attributes: bytes = b""
 
 
 class Stats(msgspec.Struct, array_like=True, tag=15, gc=False, frozen=True):

@@ -37,7 +37,7 @@ from proto.wire.messages import (
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacity, write_units
 from router.context import Call
 from router.items.legacy_parameters import attribute_updates, check_mixing, expected_condition
-from router.measuring.events import LARGE_UNITS, note_written
+from router.measuring.events import LARGE_UNITS, contributor, note_written
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import open_table
 
@@ -464,7 +464,7 @@ class _ItemWrite:
             )
         call = self._call
         if entry.usage.is_watched:
-            call.watched = entry, key, 0, True
+            call.watched = entry, contributor(entry.schema, item), 0
         if not self._group:  # (what is sent again may have been done)
             writes = entry.usage.writes
             if writes.used >= writes.stop or entry.index_writes:
@@ -491,9 +491,8 @@ class _ItemWrite:
         else:
             entry.usage.writes.used += units
             self._call.context.write_units += units
-        watched = self._call.watched
-        if watched is not None or units > LARGE_UNITS:
-            note_written(entry, watched[1] if watched else b"", self._item, units, result)
+        if self._call.watched is not None or units > LARGE_UNITS:
+            note_written(entry, self._item, units, result)
         attributes = result.attributes
         body = b"" if attributes is None else b'"Attributes":' + attributes
         show = request.ReturnConsumedCapacity
@@ -545,7 +544,7 @@ def send_action(
         indexes = index_units(entry, result)
         call.context.write_units += entry.charge_write(units, result)
         if units > LARGE_UNITS:
-            note_written(entry, b"", {}, units, result)
+            note_written(entry, None, units, result)
         written(entry, result, units, indexes)
 
     open_table(call, table_name, lambda entry: call.ask(entry, make, done))

@@ -18,12 +18,12 @@ from datamodel.errors import (
     ThrottlingError,
     TransactionCanceledError,
 )
-from datamodel.items.global_indexes import index_entry_key
 from datamodel.items.items import ReadOnlyItem
+from datamodel.items.key_encoding import KeySchema
 from proto.wire.messages import ActionResult
 from router.metrics import OperationMetrics
 from router.routing.partition_map import TableEntry
-from runtime.history.tallies import Figure, Involved, Tally
+from runtime.history.tallies import Figure, Involved, Keys, Tally
 from services.metrics.series import BYTES, CLUSTER, DYNAMODB, Series
 
 WRITE_WEIGHT: Final = 3
@@ -33,8 +33,8 @@ LARGE_UNITS: Final = 300
 LARGE_BYTES: Final = LARGE_UNITS << 10
 THROTTLES: Final = (ProvisionedThroughputExceededError, RequestLimitExceededError, ThrottlingError)
 
-Watched: TypeAlias = tuple[TableEntry, bytes, int, bool]
-"""A table, a keyspace key, the number of its global index or 0, and whether it is an item's and not a query's."""
+Watched: TypeAlias = tuple[TableEntry, Keys, int]
+"""A table, the key of an item or the partition key of a query, and the number of its global index or 0."""
 
 _FAILED_CONDITIONS: Final = Figure("ConditionalCheckFailedRequests")
 _CONFLICTS: Final = Figure("TransactionConflict")
@@ -136,8 +136,8 @@ def count_page(
         tally.add(_of_operation("ReturnedItemCount", operation), items)
     if watched is not None:
         of_index = entry.index_usages.get(watched[2], entry.usage).tally
-        if of_index is not None and of_index.queried is not None:
-            of_index.queried[units].append(watched[1])
+        if of_index is not None and of_index.accessed is not None:
+            of_index.accessed[units].append(watched[1])
 
 
 def count_records(entry: TableEntry | None, label: str, records: int, size: int) -> None:
@@ -163,20 +163,33 @@ def count_throttle_events(tally: Tally, reason: str, events: int, *, is_write: b
             tally.add(figure, 1)
 
 
-def note_throttled(
-    entry: TableEntry,
-    error: DynamoDBError,
-    keys: Iterable[bytes],
-    index: int = 0,
-    *,
-    are_items: bool = True,
+def contributor(schema: KeySchema, item: ReadOnlyItem) -> Keys:
+    """Return the contributor of an item whose key has been checked."""
+    partition = item[schema.partition_name][schema.partition_type]
+    if schema.sort_name is None or schema.sort_type is None:
+        return (partition,)
+    return partition, item[schema.sort_name][schema.sort_type]
+
+
+def note_throttled(entry: TableEntry, error: DynamoDBError, items: Iterable[ReadOnlyItem]) -> None:
+    """Note the items of a batch that got this error, if it is a refusal by the table itself."""
+    _note_throttled(entry, error, (contributor(entry.schema, item) for item in items), 0)
+
+
+def note_throttled_call(watched: Watched, error: DynamoDBError) -> None:
+    """Note the key of a call that got this error, if it is a refusal by the table or index that it names."""
+    entry, key, index = watched
+    _note_throttled(entry, error, (key,), index)
+
+
+def _note_throttled(
+    entry: TableEntry, error: DynamoDBError, keys: Iterable[Keys], index: int
 ) -> None:
-    """Note the keys of a request that got this error, if it is a refusal by the table itself, or by that index."""
     tally = entry.index_usages.get(index, entry.usage).tally
     if tally is None or tally.throttled is None or not isinstance(error, THROTTLES):
         return
     if not isinstance(error, OverloadError) and (index or not _is_of_index(error)):
-        tally.throttled += [(key, are_items) for key in keys]
+        tally.throttled += keys
         tally.wake()
 
 
@@ -186,22 +199,22 @@ def _is_of_index(error: DynamoDBError) -> bool:
     return any(each["reason"].startswith("Index") for each in reasons)
 
 
-def note_read(entry: TableEntry, key: bytes, units: float) -> None:
+def note_read(entry: TableEntry, key: ReadOnlyItem, units: float) -> None:
     """Note a read of an item of a table that `is_watched`."""
     tally = entry.usage.tally
     if tally is not None and tally.accessed is not None:
-        tally.accessed[units].append(key)
+        tally.accessed[units].append(contributor(entry.schema, key))
 
 
 def note_written(
-    entry: TableEntry, key: bytes, item: ReadOnlyItem, units: float, result: ActionResult
+    entry: TableEntry, item: ReadOnlyItem | None, units: float, result: ActionResult
 ) -> None:
     """Note a write to a table that `is_watched`, or of more than `LARGE_UNITS`.
 
     Args:
         entry: The table.
-        key: The item's keyspace key; empty if it shall not count as a contributor.
-        item: The item, or just its key. It counts for an index only if this has the index's key.
+        item: The item, or just its key; None if it shall not count as a contributor. It counts for an index only
+            if this has the index's key.
         units: What it consumed of the table itself.
         result: What it did.
     """
@@ -210,19 +223,16 @@ def note_written(
         return
     if result.new_size > LARGE_BYTES:
         tally.add(_LARGE_WRITES, result.new_size)
-    if not key:
+    if item is None:
         return
     if tally.accessed is not None:
         for _, consumed in result.index_units or ():
             units += consumed
-        tally.accessed[WRITE_WEIGHT * units].append(key)
+        tally.accessed[WRITE_WEIGHT * units].append(contributor(entry.schema, item))
     for number, consumed in result.global_units or ():
         usage = entry.index_usages.get(number)
         if usage is not None and usage.tally is not None and usage.tally.accessed is not None:
-            index = entry.global_indexes[number]
-            keys = index.partition_keys, index.sort_keys
-            found = index_entry_key(
-                entry.table_id, number, *keys, item, key, secret=entry.schema.secret
-            )
-            if found is not None:
-                usage.tally.accessed[WRITE_WEIGHT * consumed].append(found)
+            keys = entry.global_indexes[number].keys
+            if all(kind in item.get(name, ()) for name, kind in keys):
+                values = tuple(item[name][kind] for name, kind in keys)
+                usage.tally.accessed[WRITE_WEIGHT * consumed].append(values)

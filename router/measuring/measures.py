@@ -96,7 +96,7 @@ class Measures:
             rules = before.get(tally)
             if rules is not None and rules.row != row:
                 self._take_keys(tally, rules)
-                tally.accessed = tally.queried = tally.throttled = rules = None
+                tally.accessed = tally.throttled = rules = None
             if rules is None and row is not None and row.enabled_ms:
                 rules = Rules(row, entry.description, self._history)
                 rules.open(tally)

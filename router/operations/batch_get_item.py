@@ -16,7 +16,7 @@ from datamodel.api.requests.items import BatchGetItemInput, KeysAndAttributes
 from datamodel.errors import DynamoDBError, OverloadError, ValidationError
 from datamodel.expressions import Projection
 from datamodel.items.encoded_items import encode_as_sent
-from datamodel.items.items import Item, normalise_item
+from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from datamodel.limits import (
     BATCH_GET_KEYS_MAX,
@@ -184,7 +184,7 @@ class _Batch:
         )
         if error is not None:
             self._error = self._error or error
-            note_throttled(entry, error, (wish.key for wish in wanted.keys[count:]))
+            note_throttled(entry, error, (wish.item for wish in wanted.keys[count:]))
         wanted.unprocessed.update(wish.position for wish in wanted.keys[count:])
         return wanted.keys[:count]
 
@@ -209,6 +209,7 @@ class _Batch:
                 size_max,
                 call.timeout_ms,
                 answer_max=call.answer_max(client),
+                attributes=[encode_item(wish.item) for wish in wishes],
             ),
             wishes,
         )
@@ -228,7 +229,7 @@ class _Batch:
             self._error = outcome
             if isinstance(outcome, OverloadError):
                 self._busy.append(entry)
-            note_throttled(entry, outcome, (wish.key for wish in wishes))
+            note_throttled(entry, outcome, (wish.item for wish in wishes))
             wanted.unprocessed.update(wish.position for wish in wishes)
         else:
             assert isinstance(outcome, Values)
@@ -247,7 +248,7 @@ class _Batch:
                 size += item_size
                 units += read_units(item_size, strong)
                 if is_watched:
-                    note_read(entry, wish.key, read_units(item_size, strong))
+                    note_read(entry, wish.item, read_units(item_size, strong))
                 wanted.is_read = True
                 if body is not None:
                     if projection is not None:

@@ -274,7 +274,7 @@ class _Batch:
         for change in wanted.changes[count:]:
             assert error is not None, "says why"
             self._failed(change, error)
-            note_throttled(entry, error, (change.key,))
+            note_throttled(entry, error, (change.item,))
         return wanted.changes[:count]
 
     def _writes(
@@ -313,7 +313,7 @@ class _Batch:
         if isinstance(outcome, DynamoDBError):
             if isinstance(outcome, OverloadError):
                 self._busy.append(entry)
-            note_throttled(entry, outcome, (change.key for change in changes))
+            note_throttled(entry, outcome, (change.item for change in changes))
             for change in changes:
                 self._failed(change, outcome)
         else:
@@ -356,7 +356,7 @@ class _Batch:
             entry.usage.writes.used += units
             self._call.context.write_units += units
         if entry.usage.is_watched or units > LARGE_UNITS:
-            note_written(entry, change.key, change.item, units, result)
+            note_written(entry, change.item, units, result)
         if self._shows_collections and result.collection_size is not None:
             partition_name = entry.schema.partition_name
             key = {partition_name: change.item[partition_name]}

@@ -14,8 +14,8 @@ from catalog.tables.table_descriptions import table_name_of
 from datamodel.api.requests.statements import ExecuteTransactionInput, ParameterizedStatement
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
 from datamodel.items.attribute_values import AttributeValue, value_size
-from datamodel.items.items import decode_item, encode_item
-from datamodel.items.key_encoding import KEY_MISMATCH, check_key, encode_key
+from datamodel.items.items import Item, decode_item, encode_item
+from datamodel.items.key_encoding import KEY_MISMATCH, check_key
 from datamodel.partiql import (
     NO_FULL_KEY,
     Delete,
@@ -295,12 +295,12 @@ def _fitting(
     return [entry for entry, _ in wanted if entry is not None]
 
 
-def _key_of(statement: Select, entry: TableEntry) -> bytes:
+def _key_of(statement: Select, entry: TableEntry) -> Item:
     key = whole_key(statement.where, entry.schema)
     if key is None:  # the table is another one by now
         raise ValidationError(KEY_MISMATCH)
     check_key(entry.schema, key)
-    return encode_key(entry.table_id, entry.schema, key)
+    return key
 
 
 def _shown(statement: Select, body: bytes) -> bytes:

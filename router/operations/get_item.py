@@ -2,13 +2,14 @@
 
 from datamodel.api.requests.items import GetItemInput
 from datamodel.expressions import Projection
-from datamodel.items.items import Item, normalise_item
+from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from proto.wire.items import unpack_item
 from proto.wire.messages import Answer, Get, Value
 from router.admission.capacity import consumed_capacity, read_units
 from router.context import Call
 from router.items.projections import check_projection_parameters, project, read_projection
+from router.measuring.events import contributor
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import open_table
 
@@ -57,7 +58,7 @@ class _ItemRead:
         encoded = encode_key(entry.table_id, schema, key)
         usage = entry.usage
         if usage.is_watched:
-            call.watched = entry, encoded, 0, True
+            call.watched = entry, contributor(schema, key), 0
         reads = usage.reads
         if reads.used >= reads.stop:
             call.services.throughput.check(entry, reads)
@@ -69,6 +70,7 @@ class _ItemRead:
             self._strong,
             call.timeout_ms,
             answer_max=call.answer_max(client),
+            attributes=encode_item(key),
         )
 
     def _done(self, entry: TableEntry, answer: Answer) -> None:

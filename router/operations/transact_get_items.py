@@ -1,8 +1,8 @@
 """TransactGetItems: up to 100 items of any tables as they were together at one moment."""
 
 from datamodel.api.requests.transactions import Get, TransactGetItemsInput
-from datamodel.items.items import decode_item, encode_item, normalise_item
-from datamodel.items.key_encoding import check_key, encode_key
+from datamodel.items.items import Item, decode_item, encode_item, normalise_item
+from datamodel.items.key_encoding import check_key
 from router.context import Call
 from router.items.projections import read_projection_expression
 from router.routing.partition_map import TableEntry
@@ -21,11 +21,11 @@ def _read(asked: Get) -> TransactedRead:
     )
     key, _ = normalise_item(asked.Key)
 
-    def find_key(entry: TableEntry) -> bytes:
+    def find_key(entry: TableEntry) -> Item:
         check_key(entry.schema, key)
         if projection is not None:
             entry.check_scalar_keys(projection.nested_attributes)
-        return encode_key(entry.table_id, entry.schema, key)
+        return key
 
     def show(body: bytes) -> bytes | None:
         if projection is None:

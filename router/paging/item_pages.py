@@ -208,6 +208,8 @@ class PageReader(Generic[_Plan]):
             self._plan.fetch,
             answer_max=self._call.answer_max(client),
         )
+        if self._plan.partition_key:
+            query.attributes = encode_item(self._plan.partition_key)
         if self._number:
             self._add_sources(entry, query)
         return query

@@ -19,8 +19,9 @@ def serve_page(
 
     def read(entry: TableEntry) -> None:
         plan = plan_for(entry)
-        if entry.usage.is_watched and isinstance(request, QueryInput):
-            call.watched = entry, plan.ranges[0][0], plan.target.number, False
+        if entry.usage.is_watched and plan.partition_key:
+            values = tuple(text for value in plan.partition_key.values() for text in value.values())
+            call.watched = entry, values, plan.target.number
         PageReader(call, plan, reply, plan_for).read(entry)
 
     def reply(plan: PagePlan, page: PageResult) -> None:

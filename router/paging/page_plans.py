@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import msgspec
 
 from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.items import Item
 from router.paging.index_reads import ReadTarget
 from router.paging.page_requests import PageRequest
 
@@ -23,6 +24,7 @@ class PagePlan(msgspec.Struct, frozen=True):
         part: The only part of item collections that counts; -1 if the ranges hold no other.
         last_item: Key attribute and value of the last item that there can be, if known: nothing follows a page that
             ends there.
+        partition_key: The attributes of the partition key that all items have, for a Query.
     """
 
     target: ReadTarget
@@ -31,3 +33,4 @@ class PagePlan(msgspec.Struct, frozen=True):
     fetch: bool = False
     part: int = -1
     last_item: tuple[str, AttributeValue] | None = None
+    partition_key: Item | None = None

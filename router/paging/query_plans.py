@@ -96,6 +96,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
             part=target.part,
         )
         partition_values: tuple[AttributeValue, ...] = (condition.partition_value,)
+        partition_key = {target.schema.partition_name: condition.partition_value}
         has_sort_condition = condition.sort is not None
     else:
         index_condition = request.bind_to_index(target.global_index)
@@ -108,6 +109,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
             index_condition.sort,
             secret=entry.schema.secret,
         )
+        partition_key = dict(zip(target.key_names, partition_values, strict=False))
         has_sort_condition = index_condition.has_sort_condition
     if start_key is not None:
         position = _position(
@@ -119,7 +121,9 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
             start = position + b"\x00"
     _check_attributes(entry, target, members, page)
     page, fetch = fit_to_target(target, members, page)
-    return PagePlan(target, ((start, end),), page, fetch, last_item=last_item)
+    return PagePlan(
+        target, ((start, end),), page, fetch, last_item=last_item, partition_key=partition_key
+    )
 
 
 def _check_attributes(

@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+from datamodel.items.items import encode_item
 from proto import replication_pb2
 from router.context import Services
 from router.routing.partition_map import TableEntry
@@ -45,6 +46,7 @@ class Comparisons:
             upto, states = b"", await reader.states(list(request.keys))
         else:
             states, upto = await reader.listed(request.start, request.end, request.items_max)
+        named = await reader.key_attributes(request.keys) if request.with_attributes else {}
         answer = replication_pb2.ListVersionsResponse(upto=upto)
         for each in states:
             timestamp, region = each.version
@@ -54,6 +56,7 @@ class Comparisons:
                 region=region,
                 digest=each.digest,
                 forgotten_us=each.forgotten_us,
+                attributes=encode_item(named[each.key]) if each.key in named else None,
             )
         return answer
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from datamodel.errors import ValidationError
+from datamodel.items.items import Item
+from datamodel.items.key_encoding import encode_key
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item, unpack_item
 from proto.wire.messages import Reason
@@ -31,13 +33,13 @@ class TransactedRead:
 
     Attributes:
         reference: Its table's name or ARN, as the client gave it.
-        find_key: Checks the request against the table and gives the item's keyspace key. A ValidationError that it
-            raises cancels the transaction.
+        find_key: Checks the request against the table and gives the item's key attributes. A ValidationError that
+            it raises cancels the transaction.
         show: Gives what the client shall see of an item's body; None if that is nothing.
     """
 
     reference: str
-    find_key: Callable[[TableEntry], bytes]
+    find_key: Callable[[TableEntry], Item]
     show: Callable[[bytes], bytes | None]
 
 
@@ -58,10 +60,11 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
         check_limits(call, entries, is_write=False)
 
         def answer(records: Sequence[bytes | None]) -> None:
-            for (entry, key), record in zip(keys, records, strict=True):
+            for read, entry, record in zip(reads, entries, records, strict=True):
                 if entry.usage.is_watched and not is_statement:
                     size = 0 if record is None else size_of_item(record)
-                    note_read(entry, key, TRANSACTION_FACTOR * read_units(size, strong=True))
+                    units = TRANSACTION_FACTOR * read_units(size, strong=True)
+                    note_read(entry, read.find_key(entry), units)
             call.succeed(_answer(call, reads, entries, records, show))
 
         answer_max = call.answer_max(entries[0].cluster.client) or TRANSACTION_SIZE_BYTES_MAX
@@ -118,7 +121,7 @@ def _find_keys(
     unfit: dict[int, Reason] = {}
     for place, (read, entry) in enumerate(zip(reads, entries, strict=True)):
         try:
-            keys.append((entry, read.find_key(entry)))
+            keys.append((entry, encode_key(entry.table_id, entry.schema, read.find_key(entry))))
         except ValidationError as error:
             unfit[place] = Unfit(error).reason
     if len({key for _, key in keys}) != len(keys):

@@ -17,7 +17,6 @@ from datamodel.errors import (
 )
 from datamodel.items.encoded_items import encode_sorted
 from datamodel.items.items import ReadOnlyItem
-from datamodel.items.key_encoding import encode_key
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item
 from proto.wire.messages import Action, ActionResult, Reason
@@ -252,9 +251,8 @@ class TransactedWrites:
     def _note(self, write: TransactedWrite, entry: TableEntry, result: ActionResult) -> None:
         """Record a write for Contributor Insights, which leave statements out, and for the count of large items."""
         is_statement = self._call.operation == "ExecuteTransaction"
-        key = b"" if is_statement else encode_key(entry.table_id, entry.schema, write.item)
         units = TRANSACTION_FACTOR * write_units(result.old_size, result.new_size)
-        note_written(entry, key, write.item, units, result)
+        note_written(entry, None if is_statement else write.item, units, result)
 
     def _read_sizes(self) -> None:
         """Read the items' sizes: a repeated transaction costs as much as reading its items as they are now."""

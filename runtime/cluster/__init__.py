@@ -4,6 +4,7 @@
 the catalog for groups of processes. `timeline.py` notes what a request has waited for. `stretch.py` is a
 region's connection to the stretch cluster, and `staging.py` begins a restore there.
 `continuity.py` notices a cluster that went back in time or was replaced, by the rules in `continuity_rules.py`.
-`proofs.py` reads how far the replica of a global table is complete.
+`proofs.py` reads how far the replica of a global table is complete. `key_names.py` reads the attributes of keys
+that are shown to people.
 Read `client.py` first, then `catalog.py`.
 """

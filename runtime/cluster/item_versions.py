@@ -11,11 +11,13 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
+from datamodel.items.items import Item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
-from proto.wire.messages import Answer, Stats, StatsReply
+from proto.wire.messages import Answer, Query, Stats, StatsReply
 from proto.wire.region_messages import AskVersions, ItemState, Versions
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.key_names import KeyReader
 
 TIMEOUT_S: Final = 5.0
 ATTEMPTS_MAX: Final = 20
@@ -31,7 +33,9 @@ class NotReadable(Exception):
 class _Client(Protocol):
     """The part of `client.ClusterClient` that the reader uses."""
 
-    async def request(self, request: AskVersions | Stats, timeout_s: float) -> Answer:
+    async def request(
+        self, request: AskVersions | Query | Stats, timeout_s: float, leader: bool = True
+    ) -> Answer:
         """The final answer."""
 
 
@@ -147,6 +151,12 @@ class VersionReader:
                 return found
             await self._sleep(RETRY_S)
         raise NotReadable("a partition does not answer")
+
+    async def key_attributes(self, keys: Sequence[bytes]) -> dict[bytes, Item]:
+        """Return the attributes of the given keys, as far as `KeyReader` finds them."""
+        reader = KeyReader(self._client, self._view)
+        found = await reader.attributes(map(self._keys.full, keys), strong=True)
+        return {self._keys.short(key): attributes for key, attributes in found.items()}
 
     async def oldest_unsent(self, region: str) -> int | None:
         """Return the timestamp of the oldest change that a region lacks, 0 if it has all, or None if unknown."""

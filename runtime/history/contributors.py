@@ -4,15 +4,16 @@ Each router writes one record for each rule and minute, with the largest contrib
 """
 
 from collections import Counter
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
 from catalog.insight_rows import InsightRow, rules_of
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.table import HistoryTable, Record, time_key
+from runtime.history.tallies import Keys
 from services.metrics.heavy_hitters import HeavyHitters, distinct, smallest
 from services.metrics.series import MINUTE_S
 
@@ -22,9 +23,6 @@ KEYS_BYTES_MAX: Final = 32 << 10
 """Maximum size of the keys in one record. The first key is always included."""
 READ_KEYS_MAX: Final = 20_000
 """Approximate maximum number of contributors kept in memory while a long span is read."""
-
-Keys: TypeAlias = tuple[str, ...]
-"""The values of a contributor's key attributes, as text; binary ones in Base64."""
 
 
 class _Stored(msgspec.Struct, array_like=True, gc=False):
@@ -36,6 +34,7 @@ class _Stored(msgspec.Struct, array_like=True, gc=False):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(_Stored).decode
+_decode_keys = msgspec.msgpack.Decoder(Keys).decode
 
 
 def _topic(row: InsightRow, kind: str) -> str:
@@ -56,8 +55,7 @@ class RuleMinute:
         minute_s: The minute's first Unix second.
         key: The writer's own.
         retention_s: How long it is kept.
-        show: Gives the values in a keyspace key.
-        counts: By keyspace key.
+        counts: By the MessagePack of a contributor's `Keys`.
     """
 
     row: InsightRow
@@ -65,14 +63,17 @@ class RuleMinute:
     minute_s: int
     key: str
     retention_s: float
-    show: Callable[[bytes], Keys]
     counts: HeavyHitters = field(default_factory=HeavyHitters)
+
+    def add(self, keys: Iterable[Keys], weight: float) -> None:
+        """Add `weight` for each time that a contributor is listed."""
+        self.counts.add(list(map(_encode, keys)), weight)
 
     def records(self, version: int) -> Iterator[Record]:
         """Yield the minute's single record."""
         counts, largest, size = self.counts, [], 0
         for key, count in counts.largest(CONTRIBUTORS_MAX):
-            largest.append((self.show(key), count))
+            largest.append((_decode_keys(key), count))
             size += len(key)
             if size > KEYS_BYTES_MAX:
                 break

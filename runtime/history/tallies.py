@@ -10,8 +10,10 @@ from typing import NamedTuple, TypeAlias
 from catalog.throughput.meters import Meter
 from services.metrics.series import COUNT, DYNAMODB, MILLISECONDS, Dimensions
 
-KeysByUnits: TypeAlias = defaultdict[float, list[bytes]]
-"""Keyspace keys, once for each request, by what the request counts for."""
+Keys: TypeAlias = tuple[str, ...]
+"""The values of a contributor's key attributes, as text; binary ones in Base64."""
+KeysByUnits: TypeAlias = defaultdict[float, list[Keys]]
+"""Keys, once for each request, by what the request counts for."""
 
 
 class Figure(NamedTuple):
@@ -41,9 +43,9 @@ class Tally:
         indexes: For a table, the tallies of its global indexes.
         latencies: Milliseconds of successful requests, by operation. No list is empty.
         values: The values of all other metrics.
-        accessed: Items that were read or written; None unless Contributor Insights want them.
-        queried: The start keys of queries, which count for their partition key only; None as for `accessed`.
-        throttled: Keys of refused requests, each with whether it is an item's; None as for `accessed`.
+        accessed: The keys of items that were read or written, and the partition keys of queries; None unless
+            Contributor Insights want them.
+        throttled: Those of refused requests; None as for `accessed`.
     """
 
     __slots__ = (
@@ -54,7 +56,6 @@ class Tally:
         "indexes",
         "latencies",
         "meters",
-        "queried",
         "table",
         "throttled",
         "values",
@@ -72,8 +73,7 @@ class Tally:
         self.latencies: dict[str, list[float]] = {}
         self.values: dict[Figure, list[float]] = {}
         self.accessed: KeysByUnits | None = None
-        self.queried: KeysByUnits | None = None
-        self.throttled: list[tuple[bytes, bool]] | None = None
+        self.throttled: list[Keys] | None = None
         self._wake = wake
 
     @property

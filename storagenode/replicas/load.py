@@ -10,14 +10,14 @@ A request that is larger than the interval still gives one sample, so hot keys a
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
-from itertools import accumulate
+from itertools import accumulate, zip_longest
 from math import exp
-from typing import Final
+from typing import Final, Protocol
 
 from catalog.throughput.marks import Mark
 from datamodel.items.key_encoding import collection_start, hashed_part
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD
-from proto.wire.messages import ActionResult
+from proto.wire.messages import DELETE, Action, ActionResult, Write
 from storagenode.replicas.log_entries import WriteOutcome
 
 SAMPLES: Final = 512
@@ -42,6 +42,13 @@ HOT_SHARE: Final = 0.5
 RECENT_MIN_SHARE: Final = 1 / 8
 """Minimum share of the newest samples that must lie on either side of a split key."""
 
+_NO_ATTRIBUTES: Final = b"{}"
+"""The body of a deletion that a storage node has made."""
+
+
+class _Asked(Protocol):
+    request: Write
+
 
 class Load:
     """What one replica has served since the process started.
@@ -52,6 +59,7 @@ class Load:
         next_read: The value of `reads` at which the next key is sampled (`sample_read`).
         samples: Requested keys, oldest first.
         weighted: The samples, each with the half read units that it stands for. A scan's has only the hash.
+        named: The samples whose requests told their key attributes, each with the JSON of those.
         read_mark: How far `reads` may go (`storagenode.throughput.partition_limits`).
         write_mark: How far `writes` may go.
         refused_reads: Total reads refused because of the mark.
@@ -74,6 +82,7 @@ class Load:
         "_wake",
         "conflicts",
         "joint_transactions",
+        "named",
         "next_read",
         "passed_reads",
         "passed_writes",
@@ -95,6 +104,7 @@ class Load:
         self.next_read = 1
         self.samples: deque[bytes] = deque(maxlen=SAMPLES)
         self.weighted: deque[tuple[bytes, int]] = deque(maxlen=SAMPLES)
+        self.named: deque[tuple[bytes, bytes]] = deque(maxlen=SAMPLES)
         self.read_mark = Mark(0.0, 0.0, 0.0)
         self.write_mark = Mark(0.0, 0.0, 0.0)
         self.refused_reads = 0
@@ -141,21 +151,25 @@ class Load:
         if self._wake is not None and (reads or writes):
             self._end_rest(self._wake)
 
-    def sample_read(self, key: bytes, end: bytes | None = None) -> None:
+    def sample_read(self, key: bytes, end: bytes | None = None, attributes: bytes = b"") -> None:
         """Sample the key with which `reads` passed `next_read`. A range read gives its start and its `end`."""
         if self._wake is not None:
             self._end_rest(self._wake)
         self.samples.append(key)
+        if attributes:
+            self.named.append((key, attributes))
         if end is not None and hashed_part(end) != hashed_part(key):
             key = hashed_part(key)  # a scan's load is not that of the key where it begins
         self.weighted.append((key, self._mean + self.reads - self.next_read))
         self.next_read = self.reads + self._distance(self._mean)
 
-    def add_writes(self, outcomes: Sequence[WriteOutcome]) -> None:
-        """Count the writes of a log entry."""
+    def add_writes(
+        self, outcomes: Sequence[WriteOutcome], writes: Sequence[_Asked | None] = ()
+    ) -> None:
+        """Count the writes of a log entry. `writes` are the outcomes' requests, as far as they are known."""
         if self._wake is not None and outcomes:
             self._end_rest(self._wake)
-        for outcome in outcomes:
+        for outcome, write in zip_longest(outcomes, writes):
             if outcome.cause == CAUSE_LOAD:
                 continue  # it is over when clients come, and would have the new table split for nothing
             units = 0
@@ -171,15 +185,19 @@ class Load:
             if outcome.cause != CAUSE_CLIENT or not outcome.results:
                 self.write_mark.stop += units  # the system's own work takes nothing from clients
             if self.writes >= self._next_write and outcome.mutations:
-                self._sample_write(outcome, units)
+                self._sample_write(outcome, units, () if write is None else write.request.actions)
 
-    def _sample_write(self, outcome: WriteOutcome, units: int) -> None:
+    def _sample_write(self, outcome: WriteOutcome, units: int, actions: Sequence[Action]) -> None:
         mean, mutations = self._mean // WRITE_WEIGHT, outcome.mutations
         beyond = min(self.writes - self._next_write, units - 1)
         self._next_write = self.writes + self._distance(mean)
         # Any item of a batch may stand for it. Entries of local indexes come after the items.
         items = min(len(outcome.results), len(mutations)) or len(mutations)
-        key = mutations[(self._chance >> 16) % items][0]
+        key, body, _ = mutations[(self._chance >> 16) % items]
+        if body is None:  # no item is left that could name the key
+            for each in actions:
+                if each.key == key and each.kind == DELETE and each.body != _NO_ATTRIBUTES:
+                    self.named.append((key, each.body))
         self.samples.append(key)
         self.weighted.append((key, WRITE_WEIGHT * (mean + beyond)))
 
@@ -230,6 +248,7 @@ class Load:
         if reads + writes < REST_UNITS_S:
             self.samples.clear()
             self.weighted.clear()
+            self.named.clear()
         wanted = int(2 * reads + WRITE_WEIGHT * writes) // SAMPLES_S
         self._mean = max(wanted, WRITE_WEIGHT)
 

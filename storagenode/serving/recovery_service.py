@@ -1,7 +1,7 @@
 """The gRPC service `StorageRecovery`: what `quorate recover` asks of a node."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
 from typing import Any, Final
@@ -11,12 +11,17 @@ import msgspec
 
 from catalog.rows import ROWS_RANGE
 from datamodel.errors import Corruption
-from datamodel.items.stored_items import open_record
+from datamodel.items.items import decode_item, encode_item
+from datamodel.items.key_encoding import table_id_of
+from datamodel.items.stored_items import LockedRecord, open_record
 from proto import control_pb2, control_pb2_grpc
-from proto.wire.messages import Hello
+from proto.wire.messages import PUT, Hello
 from raft.group import GroupId
+from runtime.cluster.key_names import only
 from storagenode.engines.engine import (
     CLOSED,
+    DATA,
+    EngineFailure,
     Snapshot,
     SnapshotExpired,
     data_range,
@@ -87,9 +92,10 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
                 for replica in self._node.replicas.values()
                 for each in open_transactions(replica, with_keys=True)
             ]
+            self._name_keys(transactions, snapshot)
             closed = list(_closed(snapshot))
             yield head
-            for each in transactions:  # one can have 300 KB of keys
+            for each in transactions:  # one can have 300 KB of keys, and more of their attributes
                 yield control_pb2.SurveyChunk(transactions=[each])
             for some in _chunks(iter(replicas)):
                 yield control_pb2.SurveyChunk(replicas=some)
@@ -104,6 +110,25 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
                 assert catalog is not None
                 catalog.fail(error)
                 await context.abort(grpc.StatusCode.DATA_LOSS, f"the catalog is damaged: {error}")
+
+    def _name_keys(
+        self, transactions: Sequence[control_pb2.OpenTransaction], snapshot: Snapshot
+    ) -> None:
+        """Add the attributes of the transactions' keys, from the items that are stored or prepared here."""
+        replicas = self._node.replicas.values()
+        names = {each.table_id: each.feed.rules.key_names for each in replicas if each.feed.rules}
+        prepared = {
+            action.key: action.body
+            for replica in replicas
+            for mark in replica.transactions.prepared.values()
+            for action in mark.actions
+            if action.kind == PUT
+        }
+        for each in transactions:
+            for key in sorted({each.anchor, *each.keys}):
+                wanted = names.get(table_id_of(key))
+                if wanted and (body := prepared.get(key) or _stored_body(snapshot, key)):
+                    each.named.add(key=key, attributes=encode_item(only(decode_item(body), wanted)))
 
     async def GiveUp(  # noqa: N802
         self, request: control_pb2.GiveUpRequest, context: Any
@@ -182,6 +207,15 @@ def _held(replica: Replica) -> control_pb2.HeldReplica:
         sent_us=min((each.passed for each in feed.sent), default=None),
         joint=sorted(replica.configuration.joint),
     )
+
+
+def _stored_body(snapshot: Snapshot, key: bytes) -> bytes | None:
+    """Return an item's body if it can be read. A recovery must not fail for a name."""
+    try:
+        record = snapshot.get(DATA + key)
+        return None if record is None else open_record(record)
+    except (Corruption, EngineFailure, LockedRecord):
+        return None
 
 
 def _closed(snapshot: Snapshot) -> Iterator[control_pb2.SurveyChunk.Closed]:

@@ -11,6 +11,7 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Final
 
+from datamodel.items.key_encoding import hashed_part
 from proto import control_pb2
 from proto.wire.messages import Hello
 from raft.group import Configuration, GroupId, GroupStatus, Member, NodeId, ReplicaId
@@ -241,6 +242,15 @@ def _is_settled(replica: Replica, status: GroupStatus, lag: int) -> bool:
 
 
 def _hot_keys(replica: Replica, most: int, *, by_partition_key: bool) -> list[control_pb2.HotKey]:
-    weighted = replica.status.load.weighted
-    found = hot_keys(weighted, replica.start, replica.end, most, by_partition_key=by_partition_key)
-    return [control_pb2.HotKey(key=key, share=share) for key, share in found]
+    load = replica.status.load
+    found = hot_keys(
+        load.weighted, replica.start, replica.end, most, by_partition_key=by_partition_key
+    )
+    if by_partition_key:
+        # Any key stands for its partition key, so one with a name is preferred.
+        named = {hashed_part(key): key for key, _ in load.named}
+        found = [(named.get(hashed_part(key), key), share) for key, share in found]
+    told = dict(load.named)
+    return [
+        control_pb2.HotKey(key=key, share=share, attributes=told.get(key)) for key, share in found
+    ]

@@ -28,15 +28,22 @@ from admin.control.tables.heat_frames import (
     columns_of,
     decode_frame,
     frame_of,
+    hottest_keys,
     merged,
-    position_of,
     topic_of,
 )
-from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, KeyShares, fetch_key_shares
+from admin.control.tables.key_shares import (
+    KEYED_PARTITIONS_MAX,
+    KeyShares,
+    fetch_key_shares,
+    told_attributes,
+)
 from catalog.tables.system_tables import is_system
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share
+from datamodel.items.shown_keys import position_of
 from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.key_names import KeyReader, key_names
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable, Record, time_key
 from services.metrics.series import DAY_S, MINUTE_S
@@ -64,6 +71,7 @@ class Heat(Reconciler):
         self,
         catalog: CatalogClient,
         nodes: StorageNodes,
+        keys: KeyReader,
         surveyor: Surveyor,
         history: History,
         jobs: JobLog,
@@ -72,6 +80,7 @@ class Heat(Reconciler):
         self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._nodes = nodes
+        self._keys = keys
         self._surveyor = surveyor
         self._history = history
         self._jobs = jobs
@@ -130,15 +139,21 @@ class Heat(Reconciler):
             return
         start_s = int(self._wall_clock() // FRAME_S * FRAME_S)
         shares = await self._key_shares([each for some in places.values() for each in some])
+        loads = {
+            place: [
+                PartitionLoad(each.row, each.reads, each.writes, each.refused)
+                for each in partitions
+                if each.row is not None
+            ]
+            for place, partitions in places.items()
+        }
+        hottest = (key for partitions in loads.values() for key in hottest_keys(partitions, shares))
+        attributes = await self._keys.attributes(hottest, told_attributes(shares))
         minute = start_s - start_s % MINUTE_S
-        for place, partitions in places.items():
+        for place, partitions in loads.items():
             if (table := self._catalog.view.tables_by_id.get(place[0])) is not None:
-                loads = [
-                    PartitionLoad(each.row, each.reads, each.writes, each.refused)
-                    for each in partitions
-                    if each.row is not None
-                ]
-                frame = frame_of(table, loads, shares, start_s, FRAME_S)
+                names = key_names(table, place[1])
+                frame = frame_of(names, partitions, shares, attributes, start_s, FRAME_S)
                 frames = self._minutes.setdefault(minute, {}).setdefault(place, {})
                 frames[start_s] = msgpack.encode(frame)
                 self._unwritten.add(minute)

@@ -14,10 +14,10 @@ from msgspec import Struct, msgpack
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.status.cluster_status import job_progress
-from admin.control.tables.heat_frames import position_of
 from catalog.job_kinds import JOB_KINDS, REPLACE_REPLICA, SPLIT
 from catalog.rows import JobRow
 from catalog.tables.system_tables import SUBJECTS
+from datamodel.items.shown_keys import position_of
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import job_blocker

@@ -23,6 +23,7 @@ from catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.errors import ResourceNotFoundError, ValidationError
 from datamodel.signatures.verification import SKEW_S_MAX
 from runtime.audit.setup import AuditOptions
+from runtime.cluster.key_names import KeyReader
 from runtime.history.table import HistoryUnavailable
 from runtime.process.relay import ANY_TABLE, Relayed
 
@@ -62,7 +63,8 @@ class Views(Feature):
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
-        self._heat = Heat(catalog, nodes, self._surveyor, history, self._job_log, clock)
+        keys = KeyReader(client, catalog.view)
+        self._heat = Heat(catalog, nodes, keys, self._surveyor, history, self._job_log, clock)
         trail = TrailReader(audit.table(catalog, client), audit.file, lambda: clock() + SKEW_S_MAX)
         self._overview: tuple[Survey | None, dict[str, Any]] = None, {}
         self.reconcilers = (self._heat, self._job_log)

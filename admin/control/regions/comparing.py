@@ -28,6 +28,7 @@ from admin.control.peers import Peers
 from admin.control.regions.survey import ReplicaSurvey
 from catalog.regions import region_number
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import table_range
 from datamodel.items.shown_keys import shown_key
 from proto import admin_pb2, replication_pb2
@@ -39,6 +40,8 @@ from runtime.cluster.item_versions import NotReadable, RangeDigest, VersionReade
 RANGE_ITEMS: Final = 500
 RANGES: Final = 32
 """Number of key ranges compared in one call."""
+NAMED_ITEMS: Final = 100
+"""Number of keys whose attributes are requested in one call."""
 CALL_TIMEOUT_S: Final = 60.0
 DIFFERENCES_MAX: Final = 1_000
 """Maximum number of differences listed. Beyond it the result only says that there are more."""
@@ -101,6 +104,16 @@ class Remote:
         request = replication_pb2.ListVersionsRequest(start=start, end=end, items_max=items_max)
         answer = await self._ask("ListVersions", request)
         return _states(answer), answer.upto
+
+    async def key_attributes(self, keys: Sequence[bytes]) -> dict[bytes, Item]:
+        """Return the attributes of the given keys, as far as that region finds them."""
+        found: dict[bytes, Item] = {}
+        for first in range(0, len(keys), NAMED_ITEMS):
+            some = keys[first : first + NAMED_ITEMS]
+            request = replication_pb2.ListVersionsRequest(keys=some, with_attributes=True)
+            items = (await self._ask("ListVersions", request)).items
+            found |= {each.key: decode_item(each.attributes) for each in items if each.attributes}
+        return found
 
     async def oldest_unsent(self, region: str) -> int | None:
         """See `Side`."""
@@ -320,7 +333,7 @@ async def compare_regions(
             async for found in compare(
                 here, remotes[name], (own, name), {own: here, **remotes}, client.now
             ):
-                result = _message(name, found, table)
+                result = _message(name, found, table, await _named(found, here, remotes[name]))
                 if not found.is_done:
                     yield result
         except (RegionsNotComparable, NotReadable) as error:
@@ -337,8 +350,15 @@ async def _awaits_repair(survey: ReplicaSurvey, table_name: str, names: Collecti
     return not all(each.is_proven for each in verdicts if each.region in names)
 
 
+async def _named(found: RegionComparison, here: VersionReader, there: Remote) -> dict[bytes, Item]:
+    """Return the key attributes of the items that differ, each from a region that has the item."""
+    ours = [each.key for each in found.differences if each.kind != SURPLUS]
+    theirs = [each.key for each in found.differences if each.kind == SURPLUS]
+    return await here.key_attributes(ours) | await there.key_attributes(theirs)
+
+
 def _message(
-    region: str, found: RegionComparison, table: TableDescription
+    region: str, found: RegionComparison, table: TableDescription, named: Mapping[bytes, Item]
 ) -> admin_pb2.RegionComparison:
     prefix = table_range(table.table_id)[0]
     return admin_pb2.RegionComparison(
@@ -349,7 +369,7 @@ def _message(
         is_cut=found.is_cut,
         differences=[
             admin_pb2.RegionComparison.Difference(
-                key=shown_key(prefix + each.key, table.key_schema),
+                key=shown_key(prefix + each.key, named.get(each.key)),
                 kind=each.kind,
                 is_real=each.is_real,
             )

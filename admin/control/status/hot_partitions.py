@@ -1,6 +1,5 @@
 """Which partitions have most to do now, and which of their keys. Pure but for the questions to the nodes."""
 
-import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -13,18 +12,20 @@ from admin.control.tables.key_shares import (
     by_partition_key,
     fetch_key_shares,
     load_of,
+    told_attributes,
 )
-from catalog.rows import CATALOG_SCHEMA, SYSTEM_TABLE_ID
 from catalog.tables.system_tables import is_system
 from datamodel.items.key_encoding import hashed_part
-from datamodel.items.shown_keys import partition_key_attributes, shown_key
+from datamodel.items.shown_keys import shown_key
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.key_names import KeyReader, key_names, only
 
 
 async def hot_partitions(
     nodes: StorageNodes,
+    reader: KeyReader,
     view: CatalogView,
     partitions: Iterable[admin_pb2.PartitionState],
     request: admin_pb2.HotPartitionsRequest,
@@ -47,17 +48,22 @@ async def hot_partitions(
     groups = [group for group in groups if group not in locked]
     asked = max(request.keys, KEYS_ASKED) if request.keys else 0
     found = await fetch_key_shares(nodes, view.current_nodes(), groups, asked)
-    answer = admin_pb2.HotPartitionsResponse()
-    for state in listed:
-        shown = answer.partitions.add(state=state, key_refusal=key_refusal(view, state.table_id))
-        for key, share in _largest(found.get(state.group, NO_SHARES).items, request.keys):
-            shown.keys.add(key=_shown(view, state.table_id, key), share=share)
-    keys = (
-        key
+    items = [_largest(found.get(state.group, NO_SHARES).items, request.keys) for state in listed]
+    partition_keys = [
+        each
         for states in places.values()
-        for key in _partition_keys(view, states, found, request.keys)
-    )
-    answer.partition_keys.extend(sorted(keys, key=lambda each: -each.load))
+        for each in _partition_keys(view, states, found, request.keys)
+    ]
+    wanted = [key for some in items for key, _ in some] + [key for key, _, _ in partition_keys]
+    attributes = await reader.attributes(wanted, told_attributes(found))
+    answer = admin_pb2.HotPartitionsResponse()
+    for state, hottest in zip(listed, items, strict=True):
+        shown = answer.partitions.add(state=state, key_refusal=key_refusal(view, state.table_id))
+        for key, share in hottest:
+            shown.keys.add(key=shown_key(key, attributes[key]), share=share)
+    for key, names, figures in sorted(partition_keys, key=lambda each: -each[2].load):
+        figures.key = shown_key(key, only(attributes[key], names))
+        answer.partition_keys.append(figures)
     return answer
 
 
@@ -74,8 +80,11 @@ def _partition_keys(
     states: Sequence[admin_pb2.PartitionState],
     shares: Mapping[int, KeyShares],
     most: int,
-) -> Iterator[admin_pb2.HotPartitionsResponse.PartitionKey]:
-    """The hottest partition keys of one table or index, whose busy partitions `states` are."""
+) -> Iterator[tuple[bytes, Sequence[str], admin_pb2.HotPartitionsResponse.PartitionKey]]:
+    """The hottest partition keys of one table or index, whose busy partitions `states` are.
+
+    Each comes as a keyspace key that has it, the names of its attributes, and its figures.
+    """
     table = view.tables_by_id.get(states[0].table_id)
     if table is None or is_system(table):
         return
@@ -85,20 +94,13 @@ def _partition_keys(
         for key, share in shares.get(state.group, NO_SHARES).partition_keys.items()
     ]
     spans, total = Counter(hashed_part(key) for key, _ in parts), sum(map(_load, states))
+    names = key_names(table, states[0].index_number).partition
     for key, load in _largest(by_partition_key(parts), most):
-        attributes = partition_key_attributes(key, table.key_schema, table.global_indexes)
-        yield admin_pb2.HotPartitionsResponse.PartitionKey(
+        figures = admin_pb2.HotPartitionsResponse.PartitionKey(
             table_name=table.name,
             index_name=states[0].index_name,
-            key=json.dumps(attributes, ensure_ascii=False),
             share=load / total,
             load=load,
             partitions=spans[hashed_part(key)],
         )
-
-
-def _shown(view: CatalogView, table_id: int, key: bytes) -> str:
-    if table_id == SYSTEM_TABLE_ID:
-        return shown_key(key, CATALOG_SCHEMA)
-    table = view.tables_by_id.get(table_id)
-    return key.hex() if table is None else shown_key(key, table.key_schema, table.global_indexes)
+        yield key, names, figures

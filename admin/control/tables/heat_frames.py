@@ -9,7 +9,7 @@ A stored frame is the MessagePack array of `Frame`'s fields. Version 1 ends with
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from math import ceil
 from typing import Final, NamedTuple
 
@@ -20,8 +20,9 @@ from admin.control.tables.key_shares import NO_SHARES, KeyShares, by_partition_k
 from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item
-from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE, hash_share
-from datamodel.items.shown_keys import key_attributes, partition_key_attributes
+from datamodel.items.key_encoding import hash_share
+from datamodel.items.shown_keys import position_of, shown_key
+from runtime.cluster.key_names import KeyNames, key_names, only
 
 FRAME_S: Final = 10
 """The time that one sample of the nodes stands for."""
@@ -81,36 +82,53 @@ def decode_frame(data: bytes, table: TableDescription, index: int) -> Frame:
     """Read a stored frame. In one of version 1, a partition key gets the load of its hottest items."""
     frame = msgpack.decode(data, type=Frame)
     if not frame.partition_keys:
-        indexes = table.global_indexes
-        count = next((len(each.partition_keys) for each in indexes if each.number == index), 1)
+        count = len(key_names(table, index).partition)
         frame.partition_keys = _summed(replace(key, name=key.name[:count]) for key in frame.keys)
     return frame
 
 
-def position_of(key: bytes) -> float:
-    """Where a keyspace key lies among the hashes, from 0 to 1."""
-    digest = key[KEYSPACE_SIZE : KEYSPACE_SIZE + HASH_SIZE].ljust(HASH_SIZE, b"\0")
-    return int.from_bytes(digest) / (1 << 8 * HASH_SIZE)
+def hottest_keys(
+    partitions: Sequence[PartitionLoad], shares: Mapping[int, KeyShares]
+) -> list[bytes]:
+    """The keyspace keys that `frame_of` names."""
+    return [key for loads in _key_loads(partitions, shares) for key in _hottest(loads)]
 
 
-def frame_of(
-    table: TableDescription,
-    partitions: Sequence[PartitionLoad],
-    shares: Mapping[int, KeyShares],
-    start_s: int,
-    seconds: int,
-) -> Frame:
-    """The frame of these partitions. `shares` has, by group, what each hot key has of its partition's load."""
-    bands = [0.0] * BANDS
+def _key_loads(
+    partitions: Sequence[PartitionLoad], shares: Mapping[int, KeyShares]
+) -> tuple[dict[bytes, float], dict[bytes, float]]:
+    """The loads of hot items, and of hot partition keys."""
     items: dict[bytes, float] = {}
     partition_keys: list[tuple[bytes, float]] = []
     for each in partitions:
         of_keys = shares.get(each.row.group, NO_SHARES)
         items |= {key: share * each.load for key, share in of_keys.items.items()}
-        for key, share in of_keys.partition_keys.items():
-            partition_keys.append((key, share * each.load))
-            bands[_band(position_of(key))] += share * each.load
-        rest = each.load * max(0.0, 1 - sum(of_keys.partition_keys.values()))
+        partition_keys += [
+            (key, share * each.load) for key, share in of_keys.partition_keys.items()
+        ]
+    return items, by_partition_key(partition_keys)
+
+
+def frame_of(
+    names: KeyNames,
+    partitions: Sequence[PartitionLoad],
+    shares: Mapping[int, KeyShares],
+    attributes: Mapping[bytes, Item],
+    start_s: int,
+    seconds: int,
+) -> Frame:
+    """The frame of these partitions.
+
+    `shares` has, by group, what each hot key has of its partition's load. `attributes` are those of `hottest_keys`.
+    """
+    bands = [0.0] * BANDS
+    items, partition_keys = _key_loads(partitions, shares)
+    for key, load in partition_keys.items():
+        bands[_band(position_of(key))] += load
+    for each in partitions:
+        rest = each.load * max(
+            0.0, 1 - sum(shares.get(each.row.group, NO_SHARES).partition_keys.values())
+        )
         _spread(bands, position_of(each.row.start), hash_share(each.row.start, each.row.end), rest)
     return Frame(
         start_s,
@@ -119,8 +137,8 @@ def frame_of(
         sum(each.reads for each in partitions),
         sum(each.writes for each in partitions),
         sum(each.refused for each in partitions),
-        _hottest(table, items, key_attributes),
-        _hottest(table, by_partition_key(partition_keys), partition_key_attributes),
+        _hot_keys(items, attributes, names.all),
+        _hot_keys(partition_keys, attributes, names.partition),
     )
 
 
@@ -137,16 +155,16 @@ def _spread(bands: list[float], position: float, width: float, load: float) -> N
         bands[band] += load * (min(high, band + 1) - max(low, band)) / (high - low)
 
 
-def _hottest(
-    table: TableDescription, loads: Mapping[bytes, float], attributes: Callable[..., Item]
+def _hottest(loads: Mapping[bytes, float]) -> list[bytes]:
+    return sorted(loads, key=lambda key: (-loads[key], key))[:KEYS_KEPT]
+
+
+def _hot_keys(
+    loads: Mapping[bytes, float], attributes: Mapping[bytes, Item], names: Sequence[str]
 ) -> list[HotKey]:
     return [
-        HotKey(
-            _name(key, attributes(key, table.key_schema, table.global_indexes)),
-            _band(position_of(key)),
-            loads[key],
-        )
-        for key in sorted(loads, key=lambda key: (-loads[key], key))[:KEYS_KEPT]
+        HotKey(_name(key, only(attributes[key], names)), _band(position_of(key)), loads[key])
+        for key in _hottest(loads)
     ]
 
 
@@ -154,7 +172,7 @@ def _name(key: bytes, found: Item) -> Name:
     texts = [(name, str(text)) for name, value in found.items() for text in value.values()]
     return tuple(
         (name, text if len(text) <= VALUE_LENGTH_MAX else f"{text[:VALUE_LENGTH_MAX]}…")
-        for name, text in texts or [("key", key.hex())]
+        for name, text in texts or [("key", shown_key(key, None))]
     )
 
 

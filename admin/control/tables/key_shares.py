@@ -2,10 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from admin.control.nodes import StorageNodes, fetch_statuses
 from catalog.rows import NodeRow
+from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import hashed_part
 from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
 from proto import control_pb2
@@ -24,10 +26,12 @@ class KeyShares(NamedTuple):
     Attributes:
         items: The shares of single items or index entries.
         partition_keys: The shares of partition keys, each under any key that has it.
+        told: The attributes of those keys whose requests have told them.
     """
 
     items: Mapping[bytes, float]
     partition_keys: Mapping[bytes, float]
+    told: Mapping[bytes, Item] = MappingProxyType({})
 
 
 NO_SHARES: Final = KeyShares({}, {})
@@ -63,7 +67,18 @@ def key_shares(replicas: Iterable[control_pb2.ReplicaStatus]) -> KeyShares:
         partition_keys += [
             (hot.key, hot.share * weight / total) for hot in replica.hot_partition_keys
         ]
-    return KeyShares(items, by_partition_key(partition_keys))
+    told = {
+        hot.key: decode_item(hot.attributes)
+        for _, replica in weighed
+        for hot in (*replica.hot_keys, *replica.hot_partition_keys)
+        if hot.attributes
+    }
+    return KeyShares(items, by_partition_key(partition_keys), told)
+
+
+def told_attributes(shares: Mapping[int, KeyShares]) -> dict[bytes, Item]:
+    """Return the attributes of the hot keys of all these partitions, as far as requests have told them."""
+    return {key: attributes for each in shares.values() for key, attributes in each.told.items()}
 
 
 def by_partition_key(loads: Iterable[tuple[bytes, float]]) -> dict[bytes, float]:

@@ -13,7 +13,8 @@ from router.context import Call
 from router.services.cloudwatch.calls import Handler, Members, in_turns, require_action
 from router.tables.management import left_s
 from runtime.cluster.key_gate import key_refusal
-from runtime.history.contributors import CONTRIBUTORS_MAX, Contributions, Keys
+from runtime.history.contributors import CONTRIBUTORS_MAX, Contributions
+from runtime.history.tallies import Keys
 from services.cloudwatch.errors import InvalidNextToken, InvalidParameterValue
 from services.cloudwatch.queries.plans import RULE_METRICS, Plan, rules_named
 from services.metrics.series import MINUTE_S, minute_of

@@ -399,7 +399,7 @@ class Leadership:
             draft.has_parts = any(part.is_involved for part in self._parts)
         if proposal is not None:
             if proposal.entry.split is None:  # its filler's key must not become a sample
-                self._load.add_writes(proposal.entry.outcomes)
+                self._load.add_writes(proposal.entry.outcomes, proposal.writes)
             self.proposals[proposal.number] = proposal
             self._unapplied.append(proposal)
         elif draft.dependents:

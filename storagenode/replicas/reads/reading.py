@@ -427,7 +427,7 @@ class Reads:
                 load = self._status.load
                 load.reads += (1 + (len(record or b"") >> 12)) << request.strong
                 if load.reads >= load.next_read:
-                    load.sample_read(request.key)
+                    load.sample_read(request.key, None, request.attributes)
             elif type(request) is GetEach:
                 self._answer_each(link, request, get, position)
             elif type(request) is Query and request.nearest is not None:
@@ -529,7 +529,8 @@ class Reads:
                 size += record_size(record)
                 load.reads += (1 + (len(record) >> 12)) << strong
             if load.reads >= load.next_read:
-                load.sample_read(key)
+                told = request.attributes
+                load.sample_read(key, None, told[len(records) - 1] if told else b"")
             if size >= request.size_max:
                 break
         answer = Values(request.id, records, position)
@@ -552,7 +553,7 @@ class Reads:
             load = self._status.load
             load.reads += (1 + (page.size + page.fetched_size >> 12)) << request.strong
             if load.reads >= load.next_read:
-                load.sample_read(request.start, request.end)
+                load.sample_read(request.start, request.end, request.attributes)
         else:
             self._fail(link, request, result)
 

@@ -12,11 +12,13 @@ from admin.control.tables.heat_frames import (
     PartitionLoad,
     decode_frame,
     frame_of,
+    hottest_keys,
     topic_of,
 )
-from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, fetch_key_shares
+from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, fetch_key_shares, told_attributes
 from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.key_names import KeyReader, key_names
 from runtime.history.table import HistoryTable, time_key
 from services.advice.hot_keys import LOAD_MIN, KeyLoad
 
@@ -29,12 +31,14 @@ class KeyLoadReader:
         view: CatalogView,
         history: HistoryTable,
         nodes: StorageNodes,
+        keys: KeyReader,
         reports: Mapping[str, Report | str],
         now_s: float,
     ) -> None:
         self._view = view
         self._history = history
         self._nodes = nodes
+        self._keys = keys
         self._now_s = int(now_s)
         self._answering = [
             row for row in view.current_nodes() if not isinstance(reports.get(row.node_id, ""), str)
@@ -67,7 +71,10 @@ class KeyLoadReader:
         partitions.sort(key=lambda each: -each.load)
         groups = [each.row.group for each in partitions[:KEYED_PARTITIONS_MAX]]
         shares = await fetch_key_shares(self._nodes, self._answering, groups)
-        return list(_loads(frame_of(table, partitions, shares, self._now_s, FRAME_S)))
+        hottest = hottest_keys(partitions, shares)
+        attributes = await self._keys.attributes(hottest, told_attributes(shares))
+        names = key_names(table, index)
+        return list(_loads(frame_of(names, partitions, shares, attributes, self._now_s, FRAME_S)))
 
 
 def _loads(frame: Frame) -> Iterator[KeyLoad]:

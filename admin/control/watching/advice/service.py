@@ -21,6 +21,7 @@ from datamodel.listings import page_of
 from datamodel.plurals import counted
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.key_names import KeyReader
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable
@@ -56,6 +57,7 @@ class Advisor:
         self,
         catalog: CatalogClient,
         nodes: StorageNodes,
+        keys: KeyReader,
         history: History,
         may_read_rule: Callable[[str], bool],
         may_read_hot_keys: Callable[[], bool],
@@ -71,6 +73,7 @@ class Advisor:
         Args:
             catalog: Tables and nodes.
             nodes: Tell their present sizes.
+            keys: Names hot keys.
             history: What happened.
             may_read_rule: Whether the running call may see the keys of the insight rule with this name.
             may_read_hot_keys: Whether the running call may see the keys that `quorate top` shows.
@@ -82,6 +85,7 @@ class Advisor:
         """
         self._catalog = catalog
         self._nodes = nodes
+        self._keys = keys
         self._history = history
         self._may_read_rule = may_read_rule
         self._may_read_hot_keys = may_read_hot_keys
@@ -153,7 +157,9 @@ class Advisor:
         reader = TableReader(
             view, self._history, reports, commands, self._may_read_rule, self._stretch
         )
-        keys = KeyLoadReader(view, self._history.table, self._nodes, reports, self._wall_clock())
+        keys = KeyLoadReader(
+            view, self._history.table, self._nodes, self._keys, reports, self._wall_clock()
+        )
         answer = _head(prices, covered, reports)
         if is_stretch := bool(stretch_regions(view.settings)):
             answer.notes.append("Each region counts and prices its own requests to strong tables.")

@@ -13,12 +13,16 @@ from admin.control.tables.heat_frames import (
     columns_of,
     decode_frame,
     frame_of,
-    position_of,
+    hottest_keys,
 )
 from admin.control.tables.key_shares import KeyShares
 from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import encode_key, partition_bounds
+from datamodel.items.shown_keys import position_of
+from runtime.cluster.key_names import key_names
 from tests.unit.admin.test_cluster_status import TABLE
+
+NAMES = key_names(TABLE, 0)
 
 
 def key_of(text):
@@ -35,13 +39,14 @@ def partitions(bounds, **figures):
 @pytest.mark.parametrize("count", [1, 3, 64, 1000])
 def test_an_even_load_is_even_however_the_table_is_cut(count):
     found = partitions(partition_bounds(TABLE.table_id, count), reads=64 / count, writes=64 / count)
-    assert frame_of(TABLE, found, {}, 0, 10).bands == pytest.approx([4] * BANDS)
+    assert frame_of(NAMES, found, {}, {}, 0, 10).bands == pytest.approx([4] * BANDS)
 
 
 def test_a_hot_key_counts_in_its_own_band():
     key = key_of("x" * 200)
     found = partitions(partition_bounds(TABLE.table_id, 1), reads=128)
-    frame = frame_of(TABLE, found, {0: KeyShares({key: 0.5}, {key: 0.5})}, 0, 10)
+    shares = {0: KeyShares({key: 0.5}, {key: 0.5})}
+    frame = frame_of(NAMES, found, shares, {key: {"pk": {"S": "x" * 200}}}, 0, 10)
     band = int(position_of(key) * BANDS)
     assert frame.bands == [65 if each == band else 1 for each in range(BANDS)]
     assert frame.keys == [HotKey((("pk", "x" * 120 + "…"),), band, 64)]
@@ -49,7 +54,7 @@ def test_a_hot_key_counts_in_its_own_band():
 
 def test_a_partition_within_one_partition_key_keeps_its_load():
     key = key_of("a")
-    frame = frame_of(TABLE, partitions([key + b"1", key + b"2"], reads=7), {}, 0, 10)
+    frame = frame_of(NAMES, partitions([key + b"1", key + b"2"], reads=7), {}, {}, 0, 10)
     assert frame.bands[int(position_of(key) * BANDS)] == sum(frame.bands) == 7
 
 
@@ -58,7 +63,8 @@ def test_a_partition_key_whose_items_span_partitions_gets_the_load_of_all():
     found = partitions([start, key + b"2", key + b"3", end], reads=100)
     parts = ((b"1", 0.25), (b"2", 1.0), (b"3", 0.25))
     shares = {at: KeyShares({}, {key + sort: share}) for at, (sort, share) in enumerate(parts)}
-    frame, band = frame_of(TABLE, found, shares, 0, 10), int(position_of(key) * BANDS)
+    attributes = {each: {"pk": {"S": "a"}} for each in hottest_keys(found, shares)}
+    frame, band = frame_of(NAMES, found, shares, attributes, 0, 10), int(position_of(key) * BANDS)
     assert frame.partition_keys == [HotKey((("pk", "a"),), band, 150)]
     assert frame.bands[band] == pytest.approx(150, rel=0.05)
 

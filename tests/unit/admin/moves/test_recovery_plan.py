@@ -23,6 +23,7 @@ from cli.recovery.survey import CannotRecover, Survey
 from cli.recovery.wording import describe, describe_quarantines
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import encode_key, partition_bounds, table_range
+from datamodel.items.shown_keys import position_of
 from proto import control_pb2
 from proto.wire.feed_messages import FENCED
 from runtime.cluster.catalog_items import readable_rows
@@ -261,8 +262,9 @@ def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
     for group in [1] * has_decision + [2] * has_mark:
         found.disks["A"].transactions.add(
             group=group, id=b"\7", anchor=anchor, is_decision=group == 1, keys=[other]
-        )
-    line = "  07: " + "; ".join(f'orders {{"pk": {{"S": "{items[k]}"}}}}' for k in (anchor, other))
+        ).named.add(key=other, attributes=encode_item({"pk": {"S": items[other]}}))
+    unknown = f"orders (unknown, at {position_of(anchor):.6%} of the hashes)"
+    line = f'  07: {unknown}; orders {{"pk": {{"S": "{items[other]}"}}}}'
     plan = plan_recovery(found)
     assert bool(plan.partial) == (line in describe(found, plan)) == is_listed
 

@@ -1,0 +1,137 @@
+"""Finds the key attributes of keyspace keys by reading their items, for people who look at a cluster.
+
+The reads count as no load, so looking at a hot key does not keep it hot.
+"""
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple, Protocol
+
+from catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_ID
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.items import Item, decode_item
+from datamodel.items.key_encoding import ITEMS_PART, hashed_part, index_of_key, table_id_of
+from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX
+from proto.wire.messages import Answer, Page, Query
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.key_gate import key_refusal
+
+TIMEOUT_S: Final = 2.0
+READS_MAX: Final = 32
+"""Maximum number of reads that one call has in flight. The others wait."""
+_BEHIND_HASH: Final = b"\xff" * (PARTITION_KEY_SIZE_BYTES_MAX + 1)
+"""Above all that can follow the hash in a key."""
+
+
+class _Client(Protocol):
+    """The part of `client.ClusterClient` that is used."""
+
+    async def request(self, request: Query, timeout_s: float, leader: bool) -> Answer:
+        """The final answer."""
+
+
+class KeyNames(NamedTuple):
+    """The names of the key attributes of a table or a global index."""
+
+    partition: Sequence[str]
+    all: Sequence[str]
+
+
+def key_names(table: TableDescription, index: int) -> KeyNames:
+    """Return the names for a table, or for its global index of this number; none for an index that is gone."""
+    if not index:
+        return KeyNames(table.key_schema.names[:1], table.key_schema.names)
+    for each in table.global_indexes:
+        if each.number == index:
+            return KeyNames([name for name, _ in each.partition_keys], each.key_names)
+    return KeyNames((), ())
+
+
+def only(attributes: Item, names: Sequence[str]) -> Item:
+    """Return those of the attributes that have these names, in the order of the names."""
+    return {name: attributes[name] for name in names if name in attributes}
+
+
+class KeyReader:
+    """Reads the attributes of keys of any table or index of one cluster."""
+
+    def __init__(self, client: _Client, view: CatalogView) -> None:
+        self._client = client
+        self._view = view
+
+    async def attributes(
+        self,
+        keys: Iterable[bytes],
+        known: Mapping[bytes, Item] | None = None,
+        *,
+        strong: bool = False,
+    ) -> dict[bytes, Item]:
+        """Return the key attributes of each key, in the order of the key.
+
+        A key without an item gets the partition key of another item of its collection. If there is none, or no
+        partition answers in time, or the table is locked, it gets no attributes.
+
+        Args:
+            keys: Keyspace keys.
+            known: Attributes that requests have told. These keys are not read.
+            strong: Whether the leaders are asked.
+        """
+        turns, told = asyncio.Semaphore(READS_MAX), known or {}
+
+        async def find(key: bytes) -> tuple[bytes, Item]:
+            names = self._names(key)
+            if not names.all or key in told:
+                return key, only(told.get(key, {}), names.all)
+            async with turns:
+                hashed = hashed_part(key)
+                found = await self._first(key, key + b"\0", names.all, strong) or await self._first(
+                    hashed, hashed + _BEHIND_HASH, names.partition, strong
+                )
+            return key, found
+
+        return dict(await asyncio.gather(*map(find, dict.fromkeys(keys))))
+
+    def _names(self, key: bytes) -> KeyNames:
+        table_id = table_id_of(key)
+        if table_id == SYSTEM_TABLE_ID:
+            return KeyNames(CATALOG_SCHEMA.names[:1], CATALOG_SCHEMA.names)
+        table = self._view.tables_by_id.get(table_id)
+        if table is None or key_refusal(self._view, table_id):
+            return KeyNames((), ())
+        return key_names(table, index_of_key(key))
+
+    async def _first(self, start: bytes, end: bytes, names: Sequence[str], strong: bool) -> Item:
+        """Return these attributes of the first item in a range, which may span partitions."""
+        table_id, index = table_id_of(start), index_of_key(start)
+        table, partitions = (
+            self._view.tables_by_id.get(table_id),
+            self._view.partitions(table_id, index),
+        )
+        has_parts = table is not None and not index and table.local_indexes
+        placeholders = {f"#{place}": name for place, name in enumerate(names)}
+        while start < end:
+            if table_id == SYSTEM_TABLE_ID:
+                group, stop = CATALOG_GROUP, end
+            elif (row := partitions.find(start)) is not None:
+                group, stop = row.group, min(end, row.end)
+            else:
+                break
+            query = Query(
+                0,
+                group,
+                start,
+                stop,
+                strong,
+                limit=1,
+                projection=",".join(placeholders),
+                names=placeholders,
+                part=ITEMS_PART if has_parts else -1,
+                passes_fence=True,
+            )
+            page = await self._client.request(query, TIMEOUT_S, strong)
+            if not isinstance(page, Page):
+                break
+            if page.items:
+                return only(decode_item(page.items), names)
+            start = stop
+        return {}
