@@ -23,7 +23,7 @@ from router.routing.partition_map import TableEntry
 from router.services.table import DAX
 from router.tables.lookup import find_table, known_table
 from router.transports.dax.context import DaxContext
-from router.transports.dax.key_schemas import stale_schema
+from router.transports.dax.key_schemas import client_schema, stale_schema
 from router.transports.dax.node import Node
 from router.transports.shedding import count_shed
 from router.transports.translating import in_thread
@@ -210,11 +210,12 @@ class DaxCall:
         self.tables.append(name)
         entry = known_table(self, name) or await self._look_up(name)
         check_is_accessible(entry.description.encryption)
-        if self.context.schemas.get(name) != entry.schema and self.node.schemas.may_be_stale(
-            entry.description, self.services.wall_clock() * 1000
+        schema = client_schema(entry.description)
+        if self.context.schemas.get(name) != schema and self.node.schemas.may_be_stale(
+            entry.name, schema, self.services.wall_clock() * 1000
         ):
             raise stale_schema(entry.name)
-        return Table(name, entry.name, entry.description.table_id, entry.schema)
+        return Table(name, entry.name, entry.description.table_id, schema)
 
     async def key_schema(self, reference: bytes) -> KeySchema:
         """Return a table's key schema for the client, which remembers it."""
@@ -224,8 +225,8 @@ class DaxCall:
         await self.node.schemas.note(entry.description)
         if len(self.context.schemas) >= SCHEMAS_MAX:
             self.context.schemas.clear()
-        self.context.schemas[name] = entry.schema
-        return entry.schema
+        schema = self.context.schemas[name] = client_schema(entry.description)
+        return schema
 
     async def _look_up(self, reference: str) -> TableEntry:
         found: asyncio.Queue[TableEntry | DynamoDBError] = asyncio.Queue()

@@ -13,6 +13,7 @@ from typing import Final
 from catalog.dax.rows import KeySchemaRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ServiceUnavailableError, ValidationError
+from datamodel.items.key_encoding import KeySchema
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
@@ -32,6 +33,12 @@ Rows outlive their tables, and every copy of the catalog holds them all.
 """
 ATTEMPTS_MAX: Final = 5
 """How often a row's write is tried after conflicts. Routers that race write the same schema, so few are needed."""
+
+
+def client_schema(table: TableDescription) -> KeySchema:
+    """Return what a client knows of a table's key schema. The secret is no part of that."""
+    keys = table.key_schema
+    return KeySchema(keys.partition_name, keys.partition_type, keys.sort_name, keys.sort_type)
 
 
 def stale_schema(name: str) -> ValidationError:
@@ -54,7 +61,7 @@ class KeySchemas:
     async def note(self, table: TableDescription) -> None:
         """Record that a client is about to get a table's schema. Raises `CatalogUnavailable`."""
         known = self._rows.get(table.name)
-        if known is not None and known.schema == table.key_schema:
+        if known is not None and known.schema == client_schema(table):
             return
 
         async def plan() -> WritePlan[None]:
@@ -69,16 +76,16 @@ class KeySchemas:
                 raise
 
     def _writes(self, table: TableDescription, stored: KeySchemaRow | None) -> list[RowWrite]:
-        if stored is not None and stored.schema == table.key_schema:
+        if stored is not None and stored.schema == client_schema(table):
             return []
         if stored is not None and stored.table_id > table.table_id:
             raise ServiceUnavailableError  # this router has not heard of the newer table yet
         before = stored or self._earlier.get(table.name)
-        has_changed = before is not None and before.schema != table.key_schema
+        has_changed = before is not None and before.schema != client_schema(table)
         row = KeySchemaRow(
             table.name,
             table.table_id,
-            table.key_schema,
+            client_schema(table),
             table.created_ms + REMEMBERED_MS if has_changed else 0,
             1 if stored is None else stored.version + 1,
         )
@@ -91,8 +98,8 @@ class KeySchemas:
         oldest = min(unused, key=lambda each: each.table_id, default=None)
         return [insert(row)] if oldest is None else [insert(row), remove(oldest)]
 
-    def may_be_stale(self, table: TableDescription, now_ms: float) -> bool:
-        """Whether a client that has not asked on its present connection may have another schema than the table."""
-        if (row := self._rows.get(table.name)) is not None:
-            return row.schema != table.key_schema or now_ms < row.mixed_until_ms
-        return (row := self._earlier.get(table.name)) is not None and row.schema != table.key_schema
+    def may_be_stale(self, name: str, schema: KeySchema, now_ms: float) -> bool:
+        """Whether a client that has not asked on its present connection may have another schema for a table."""
+        if (row := self._rows.get(name)) is not None:
+            return row.schema != schema or now_ms < row.mixed_until_ms
+        return (row := self._earlier.get(name)) is not None and row.schema != schema
