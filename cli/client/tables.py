@@ -57,6 +57,19 @@ def describe(endpoint: Endpoint, name: str) -> Members | None:
     return table
 
 
+class OtherTable(CommandFailed):
+    """A name stands for another table than when the command began."""
+
+
+def check_same_table(endpoint: Endpoint, table: Members) -> None:
+    """Raise `OtherTable` if a described table is gone. A Scan that went on in another one has missed items."""
+    name = table["TableName"]
+    if (now := describe(endpoint, name)) is None or now.get("TableId") != table.get("TableId"):
+        raise OtherTable(
+            f"{name} at {endpoint.url} was deleted, replaced or converted while it was read"
+        )
+
+
 def check_table_name(name: str) -> None:
     """Raise `CommandFailed` for a text that must not be sent as a table's name."""
     if not (name and name.isprintable()):

@@ -13,7 +13,7 @@ from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Scan, segments_for
-from cli.client.tables import await_table, describe, has_items
+from cli.client.tables import await_table, check_same_table, describe, has_items
 from cli.client.writing import Writer, batches, put_request
 from cli.copying.comparing import comparison, results
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Gap, Protections, flags_for
@@ -182,6 +182,7 @@ class TableCopy:
 
         with closing(writer):
             scan.for_each_segment(copy_segment)
+        check_same_table(self._source, self._table)
         text = f"{self._new}: {writer.written} items copied"
         text += f", {writer.refused} REFUSED" if writer.refused else ""
         self.outcome |= {"written": writer.written, "refused": writer.refused}

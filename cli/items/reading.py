@@ -5,10 +5,11 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from cli.client.endpoints import Endpoint
+from cli.client.endpoints import Endpoint, Refused
 from cli.client.pacing import read_pace
 from cli.client.replicator_state import Key
 from cli.client.scanning import Page, Scan, segments_for
+from cli.client.tables import check_same_table
 from cli.items.tasks import Task
 
 
@@ -82,6 +83,7 @@ class Reader:
         segments = 1 if task.is_query else segments_for(self.read_units, parallel)
         self.positions = [Position()] * segments
         self._endpoint = endpoint
+        self._table = task.table
         self._operation = "Query" if task.is_query else "Scan"
         self._parallel = parallel
 
@@ -95,12 +97,22 @@ class Reader:
 
         def read(segment: int) -> None:
             while not (position := self.positions[segment]).is_done:
-                page = scan.page(segment, position.after)
+                page = self._page(scan, segment, position)
                 for reached in take(segment, position, page):
                     self.positions[segment] = reached
                     on_progress(total_of(self.positions))
 
         scan.for_each_segment(read)
+
+    def _page(self, scan: Scan, segment: int, position: Position) -> Page:
+        """Read a page of the task's table. One of its successor has another order, and would repeat updates."""
+        try:
+            page = scan.page(segment, position.after)
+        except Refused:
+            check_same_table(self._endpoint, self._table)  # which may know a better reason
+            raise
+        check_same_table(self._endpoint, self._table)
+        return page
 
 
 def total_of(positions: Sequence[Position]) -> Counts:

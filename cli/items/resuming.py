@@ -54,7 +54,8 @@ def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
         if not other.finished_at and other.action != COUNT:
             raise CommandFailed(
                 f"the job {other.name} is not finished, and has other arguments ({other.action};"
-                f" {other.summary}). Resume it with the command that started it, give it up with `quorate items"
-                f" forget {task.table_name} {other.name}`, or name a separate job with --job"
+                f" {other.summary}), or began before the table was replaced or converted. Resume it with the"
+                " command that started it, give it up with `quorate items forget"
+                f" {task.table_name} {other.name}`, or name a separate job with --job"
             )
     return None

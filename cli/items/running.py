@@ -17,7 +17,7 @@ from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import confirm_write
 from cli.client.pacing import Pace, write_pace
-from cli.client.tables import ITEMS_STATE_TABLE, check_table_name, described
+from cli.client.tables import ITEMS_STATE_TABLE, OtherTable, check_table_name, described
 from cli.items.committing import Committer
 from cli.items.jobs import Job, JobLost, JobTable
 from cli.items.previewing import Preview
@@ -162,7 +162,7 @@ class _Run:
             try:
                 self._read(committer.take_page)
                 self._check_stored(job)
-            except JobLost:
+            except (JobLost, OtherTable):
                 self.can_resume = False
                 raise
             except CommandFailed:

@@ -23,7 +23,7 @@ from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import in_parallel
-from cli.client.tables import time_to_live
+from cli.client.tables import check_same_table, time_to_live
 from cli.copying.comparing import sampling
 from cli.copying.comparing.canonical import differing_paths, digest_of
 from cli.copying.comparing.digests import UNKNOWN, Digests, Side
@@ -138,6 +138,8 @@ class Comparison:
 
             tasks = [(side, segment) for segment in range(parallel) for side in Side]
             in_parallel(scan, tasks, len(tasks), self._endpoints)
+            for table in self._tables:
+                check_same_table(table.endpoint, table.description)
             return self._conclude(digests)
 
     def of_sample(self, items: int) -> Result:
