@@ -28,7 +28,7 @@ class PastTable(NamedTuple):
     """A table whose past can be read. `uuid` is the TableId of DescribeTable.
 
     A strong table has another one in each region, which are its `replica_uuids`. `dates_by_stamps` is false if the
-    admin is too old to tell when another region wrote an item.
+    admin is too old to tell when another region wrote an item. `schema` lacks the secret: the admin makes the keys.
     """
 
     name: str
@@ -55,6 +55,7 @@ class Change(NamedTuple):
         new: Likewise at the end.
         time_us: The time of its last write.
         unproven_key: Its key as JSON, if this region cannot prove what it was at the start. `old` is then `new`.
+            It may lack attributes if this region has only seen the item's deletion.
         region: With `unproven_key`, another region that wrote it; empty if none is known.
     """
 

@@ -92,6 +92,8 @@ class Plan:
                 decode_item(change.unproven_key),
                 change.region and f"written in {change.region}",
             )
+            if len(key) < len(self._key_names):
+                reason = f"deleted in {change.region or 'another region'}, which alone has its key"
             self._report.note_difference(key)
             self._report.note(Outcome.UNPROVEN, key, reason)
             return

@@ -32,7 +32,6 @@ The texts of the checks are as observed on the service.
 """
 
 import struct
-from base64 import b64encode
 from dataclasses import dataclass, field
 from hashlib import blake2b, md5
 from typing import Final, Literal, TypeAlias
@@ -40,7 +39,7 @@ from typing import Final, Literal, TypeAlias
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue, binary
 from datamodel.items.items import Item, ReadOnlyItem
-from datamodel.items.numbers import decode_number, encode_number
+from datamodel.items.numbers import encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
 KeyType: TypeAlias = Literal["S", "N", "B"]
@@ -134,26 +133,6 @@ def encode_key(table_id: int, schema: KeySchema, key: ReadOnlyItem, index: int =
     if schema.sort_name is None:
         return prefix
     return prefix + key_bytes(key[schema.sort_name])
-
-
-def decode_key(schema: KeySchema, key: bytes) -> Item:
-    """The key attributes of an item, from its plain key without the keyspace."""
-    assert not schema.secret, "a digest cannot be read back"
-    partition, _, sort = key[HASH_SIZE:].partition(_TERMINATOR)
-    found = {
-        schema.partition_name: _key_value(
-            schema.partition_type, partition.replace(b"\x00\xff", b"\x00")
-        )
-    }
-    if schema.sort_name and schema.sort_type:
-        found[schema.sort_name] = _key_value(schema.sort_type, sort)
-    return found
-
-
-def _key_value(kind: str, raw: bytes) -> AttributeValue:
-    if kind == "N":
-        return {kind: decode_number(raw)}
-    return {kind: (raw if kind == "S" else b64encode(raw)).decode()}
 
 
 def key_of(schema: KeySchema, item: ReadOnlyItem) -> Item:

@@ -3,6 +3,6 @@
 Changes are written by `storagenode/workers/archive/`; `admin/control/backups/` tracks and restores them. Read
 `formats.py` first, then `plans.py`. `versions.py` reads the history of one item, and `rounds.py` asks
 partitions for the present moment. `identity.py` says which store is the cluster's, and `dating.py` what a rewind
-of a global table may undo.
+of a global table may undo. `overlay.py` orders changes by key, in the encrypted file of `sorted_runs.py`.
 docs/decisions/0031 explains why a moment is consistent.
 """

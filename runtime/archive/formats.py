@@ -20,18 +20,23 @@ known from a damaged one. Fields are only added at the end. Times are hybrid log
 items are keyspace keys of the table that was archived.
 """
 
+from collections.abc import Iterable
 from hashlib import blake2b
-from typing import Final, NamedTuple, Self, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol, Self, TypeAlias, TypeVar, runtime_checkable
 
 import msgspec
 
 from catalog.backups.rows import ArchiveRow, BackupRow, Window
+from catalog.json_rows import table_of_text
 from datamodel.compression import zstd
 from proto.wire.archive_messages import Archived, Watermark
 
 FORMAT_VERSION: Final = 1
 UNDO_VERSION: Final = 3
 """The version of a manifest whose plan undoes changes."""
+KEYED_VERSION: Final = 4
+"""The version of an object that describes a table with a secret. A reader that ignored the secret would restore
+the items where no request finds them. A manifest of this version may undo changes too."""
 COMPRESSION_LEVEL: Final = 3
 SENTINEL_SUFFIX: Final = "-s"
 """Suffix of the name of a window that has a sentinel."""
@@ -56,6 +61,14 @@ class Damaged(Exception):
 
 class NewerArchive(Damaged):
     """An object is intact, but only a newer release can read it."""
+
+
+@runtime_checkable
+class DescribesTables(Protocol):
+    """An object with descriptions of tables, and so with their secrets."""
+
+    def table_texts(self) -> Iterable[str]:
+        """Return each `json_rows.table_text` in it."""
 
 
 class ArchivedItem(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -206,12 +219,20 @@ class BackupManifest(_Stored, frozen=True):
     row: BackupRow
     plan: Plan
 
+    def table_texts(self) -> Iterable[str]:
+        """See `DescribesTables`."""
+        return [self.row.table]
+
 
 class ListedArchive(_Stored, frozen=True):
     """A table with recovery on, for readers without the catalog. `table` is a `json_rows.table_text`."""
 
     row: ArchiveRow
     table: str
+
+    def table_texts(self) -> Iterable[str]:
+        """See `DescribesTables`."""
+        return [self.table]
 
 
 class IdleWindows(_Stored, frozen=True):
@@ -379,8 +400,15 @@ def progress_closed_us(key: str) -> int:
 def encode_document(value: object) -> bytes:
     """The stored form of a value."""
     packed = zstd.compress(msgspec.msgpack.encode(value), COMPRESSION_LEVEL)
+    return envelope(_MAGIC + bytes((_version(value),)), packed)
+
+
+def _version(value: object) -> int:
+    texts = value.table_texts() if isinstance(value, DescribesTables) else ()
+    if any(table_of_text(text).key_schema.secret for text in texts):
+        return KEYED_VERSION
     needs_undo = isinstance(value, BackupManifest) and value.plan.needs_undo
-    return envelope(_MAGIC + bytes((UNDO_VERSION if needs_undo else FORMAT_VERSION,)), packed)
+    return UNDO_VERSION if needs_undo else FORMAT_VERSION
 
 
 def envelope(head: bytes, content: bytes) -> bytes:
@@ -404,7 +432,7 @@ def decode_document(data: bytes, kind: type[T], key: str) -> T:
         Damaged: It is not what was written.
     """
     head, packed = data[:_HEAD_SIZE], open_envelope(data, key)
-    if head[-1] not in (FORMAT_VERSION, UNDO_VERSION):
+    if head[-1] not in (FORMAT_VERSION, UNDO_VERSION, KEYED_VERSION):
         raise NewerArchive(f"{key} has format {head[-1]}, which needs a newer release")
     try:
         return msgspec.msgpack.decode(zstd.decompress(packed), type=kind)

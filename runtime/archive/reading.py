@@ -58,6 +58,7 @@ class Difference(NamedTuple):
         new: Its body at the end; None if it was deleted.
         time_us: The time of its last write.
         unproven: None if `old` is what the table held. Else a region that may know, or an empty name.
+        any_body: If it is `unproven`, some body that it has had; None if this region has only seen its deletion.
     """
 
     key: bytes
@@ -65,6 +66,7 @@ class Difference(NamedTuple):
     new: bytes | None
     time_us: int
     unproven: str | None = None
+    any_body: bytes | None = None
 
 
 class PlanReader:
@@ -114,10 +116,12 @@ class PlanReader:
             found = []
             for row in changed:
                 old = row.old if row.has_old else bodies.get(row.key)
-                unproven = None if row.complete_us is None else row.region
-                if old is not None or row.new is not None or unproven is not None:
-                    key = row.key[KEYSPACE_SIZE:]
-                    found.append(Difference(key, old, row.new, row.time_us, unproven))
+                key = row.key[KEYSPACE_SIZE:]
+                if row.complete_us is not None:
+                    body = row.new or old or row.gone or bodies.get(row.key)
+                    found.append(Difference(key, old, row.new, row.time_us, row.region, body))
+                elif old is not None or row.new is not None:
+                    found.append(Difference(key, old, row.new, row.time_us))
             if found:
                 yield found
 

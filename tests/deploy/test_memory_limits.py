@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from admin.control.backups import long_steps
-from admin.control.backups.imports import sorting
+from admin.control.backups import long_steps, sorting
 from admin.triggers.functions.code import ZIP_BYTES_MAX
 from router.admission import answer_budget
 from router.main import bodies_budget, bodies_bytes_max

@@ -11,6 +11,7 @@ id, so that the partition recognises a late copy. A job that cannot send it agai
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias
 
@@ -37,7 +38,7 @@ from proto.wire.messages import (
     WrongPartition,
 )
 from runtime.archive.formats import ArchivedItem
-from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, insert, update
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.key_gate import key_refusal
 from runtime.cluster.table_rules import local_index_rules
@@ -148,6 +149,13 @@ class Loads:
         for reason in await self.write(table, actions, CAUSE_LOAD, {}):
             if reason is not _DONE:
                 raise NotYet(reason.message)
+
+    async def check_table(self, table: TableDescription) -> None:
+        """Raise `NotYet` if the table was deleted. A job that only reads would not notice that for minutes."""
+        with suppress(CatalogUnavailable):
+            found = await self._catalog.fetch_table(table.name)
+            if found is None or (found.table_id, found.status) != (table.table_id, "CREATING"):
+                raise NotYet("the table is gone")
 
     async def settle(self, table: TableDescription) -> list[RowWrite]:
         """End the filling; returns the writes that let the table be ACTIVE.

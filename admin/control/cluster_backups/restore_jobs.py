@@ -61,7 +61,7 @@ from runtime.access.identities import Identities
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
-from runtime.cluster.new_tables import creation, numbered, with_secret
+from runtime.cluster.new_tables import creation, new_secret, numbered, with_secret
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.history.table import HistoryUnavailable
@@ -250,6 +250,11 @@ class RestoreJobs:
         draft = replace(
             draft_of(planned, now_ms), encryption=await restored_key(planned, self._table_keys)
         )
+        source = table_of_text(planned.source)
+        # Under its own name a strong table stays the same one, whose key schema the regions have.
+        if not source.key_schema.secret and (source.strong is None or source.name != planned.name):
+            secret = new_secret(self._catalog.view, self._context.random_bytes, is_in_memory=False)
+            draft = with_secret(draft, secret)
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
         try:
             table, writes = creation(draft, counter)

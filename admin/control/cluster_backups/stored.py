@@ -13,6 +13,7 @@ names of fields are stored. A new field needs a default.
 """
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
@@ -79,6 +80,10 @@ class CatalogCopy:
     is_encrypted: bool = False
     version: int = 1
     replicas: tuple[SavedTable, ...] = ()
+
+    def table_texts(self) -> Iterable[str]:
+        """See `DescribesTables`."""
+        return [each.table for each in (*self.tables, *self.replicas)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +205,10 @@ class RestorePlan:
     kms: SavedKms = field(default_factory=SavedKms)
     services: PlannedServices = field(default_factory=PlannedServices)
     omissions: tuple[Omission, ...] = ()
+
+    def table_texts(self) -> Iterable[str]:
+        """See `DescribesTables`."""
+        return [each.source for each in self.tables]
 
 
 def folder_of(home: str, backup_id: str) -> str:

@@ -12,6 +12,7 @@ from catalog.backups.jobs import restore_job
 from catalog.backups.overrides import RestoreRequest, table_request
 from catalog.backups.restores import check_can_restore, render_summary
 from catalog.backups.rows import Moment, RestoreRow
+from catalog.backups.wording import invalid_request
 from catalog.rows import NEXT_TABLE_ID, SettingRow
 from catalog.tables.encryption import same_key
 from catalog.tables.table_descriptions import TableDescription, table_arn
@@ -36,7 +37,7 @@ from router.tables.stretch_rows import stretch_cluster
 from runtime.archive.formats import home_in
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.key_gate import check_key
-from runtime.cluster.new_tables import creation, with_secret
+from runtime.cluster.new_tables import creation, why_no_secrets, with_secret
 from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.encryption.archived_keys import keyed_object
 from runtime.objects.store import StoreError
@@ -95,7 +96,7 @@ async def restore(
     async def plan() -> WritePlan[tuple[TableDescription, RestoreRow]]:
         source = await find_source()
         asked, now = table_request(request, source.table), now_ms(call)
-        draft = with_secret(draft_table(asked, name, call, now), source.table.key_schema.secret)
+        draft = _with_source_secret(draft_table(asked, name, call, now), source, call)
         # The counter is read first: a restore that begins after that changes it, so none is overlooked.
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
         target = await fetch_table(name, call, left_s(call))
@@ -127,6 +128,16 @@ async def restore(
 
     await hold(call, is_done)
     return {"TableDescription": show(table, call) | {"RestoreSummary": render_summary(row)}}
+
+
+def _with_source_secret(draft: TableDescription, source: Source, call: Call) -> TableDescription:
+    """Return the new table with its source's secret, so that the items keep their order. Else it keeps its own."""
+    secret, reason = source.table.key_schema.secret, why_no_secrets(call.services.catalog.view)
+    if source.stretch_moment is not None:  # the staging table gets the same secret
+        reason = reason or why_no_secrets(stretch_cluster(call).catalog.view)
+    if secret and reason:
+        raise invalid_request(f"Table {source.table.name} cannot be restored yet: {reason}")
+    return with_secret(draft, b"" if reason else secret or draft.key_schema.secret)
 
 
 async def _stage(row: RestoreRow, table: TableDescription, call: Call) -> None:

@@ -254,8 +254,8 @@ async def test_an_export_comes_back_as_it_was():
 @on_loop
 async def test_crashes_and_outages_change_neither_items_nor_counters(monkeypatch):
     monkeypatch.setattr("datamodel.files.reading.BATCH_ENTRIES_MAX", 7)
-    monkeypatch.setattr("admin.control.backups.imports.jobs.ROUND_BYTES_MIN", 1)
-    monkeypatch.setattr("admin.control.backups.imports.jobs.ROUND_GROWTH", 0)
+    monkeypatch.setattr("admin.control.backups.sorting.ROUND_BYTES_MIN", 1)
+    monkeypatch.setattr("admin.control.backups.sorting.ROUND_GROWTH", 0)
     monkeypatch.setattr("admin.control.backups.imports.jobs.ERRORS_LISTED_MAX", 15)
     monkeypatch.setattr("router.tables.management.HOLD_S", 0)
     async with started() as database:
@@ -281,7 +281,7 @@ async def test_crashes_and_outages_change_neither_items_nor_counters(monkeypatch
         reached = pause_at(database.archive_store, "put", 2)
         await kill_jobs(database)
         await reached.wait()
-        monkeypatch.setattr("admin.control.backups.imports.jobs.ROUND_BYTES_MIN", 1 << 20)
+        monkeypatch.setattr("admin.control.backups.sorting.ROUND_BYTES_MIN", 1 << 20)
         await kill_jobs(database)
         done = await ended(database, begun)
 
@@ -298,9 +298,10 @@ async def test_crashes_and_outages_change_neither_items_nor_counters(monkeypatch
 @on_loop
 async def test_a_crash_in_a_round_that_was_sorted_on_disk_changes_nothing(monkeypatch, crash_at):
     monkeypatch.setattr("datamodel.files.reading.BATCH_ENTRIES_MAX", 7)
-    monkeypatch.setattr("admin.control.backups.imports.jobs.ROUND_BYTES_MIN", 3_000)
-    for name, size in {"RUN_BYTES": 3_000, "BLOCK_BYTES": 600, "PAGE_BYTES": 2_000}.items():
-        monkeypatch.setattr(f"admin.control.backups.imports.sorting.{name}", size)
+    for name in ("ROUND_BYTES_MIN", "RUN_BYTES"):
+        monkeypatch.setattr(f"admin.control.backups.sorting.{name}", 3_000)
+    for name, size in {"BLOCK_BYTES": 600, "PAGE_BYTES": 2_000}.items():
+        monkeypatch.setattr(f"runtime.archive.sorted_runs.{name}", size)
     monkeypatch.setattr("router.tables.management.HOLD_S", 0)
     async with started() as database:
         rng = random.Random(crash_at)

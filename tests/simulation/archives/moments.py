@@ -227,6 +227,6 @@ MUTATIONS: dict[str, Any] = {
         (cuts, "moment_of_call_us", lambda asked_ms, newest_us, now_ms: newest_us),
     ],
     "only an item's last change is undone": rewritten(
-        Overlay, "add_undone", "OR IGNORE", "OR REPLACE"
+        Overlay, "add_undone", "is_undone=True", "is_undone=False"
     ),
 }

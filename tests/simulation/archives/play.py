@@ -56,6 +56,7 @@ SMALL = (
     (storagenode.workers.archive.base_copies, "CHANGED_BYTES_MIN", 1_500),
     (storagenode.workers.archive.base_copies, "AGE_US_MAX", DAY_S * 1_000_000),
     (runtime.archive.overlay, "PAGE_ROWS_MAX", 3),
+    (runtime.archive.overlay, "RUN_BYTES", 4_000),
     (admin.control.backups.loads, "WRITE_ACTIONS_MAX", 2),
     (admin.control.backups.loads, "LOAD_ACTIONS_MAX", 2),
     (admin.control.backups.publisher, "MISSING_S_MAX", 1.5),

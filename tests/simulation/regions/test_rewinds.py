@@ -55,7 +55,8 @@ class Scene(restores.Scene):
         assert result.code == code, result
         found = {name: count for name, count in result.shown["counts"].items() if count}
         assert found == counts | ({"unproven": len(unproven)} if unproven else {}), result
-        assert {each["key"]["pk"]["S"] for each in result.shown["unproven"]} == set(unproven)
+        named = {each["key"].get("pk", {}).get("S") for each in result.shown["unproven"]}
+        assert named == set(unproven)
         return result
 
 
@@ -81,12 +82,18 @@ def away_at_the_time(scene):
     scene.write(scene.b, spoiled_later=2, forgotten=2)
     scene.settle()
 
-    hidden = ("changed", "stays", "made_and_deleted")
+    # Of `made_and_deleted`, region a has only the digest. It can be named if the operator names it.
+    chosen = "--partition-key", "made_and_deleted"
+    scene.rewind(scene.a, to_ms, *chosen, code=3, unproven=chosen[1:], is_dry_run=True)
+    hidden = ("changed", "stays", None)
     for is_dry_run in (True, False):
         result = scene.rewind(
             scene.a, to_ms, code=3, unproven=hidden, is_dry_run=is_dry_run, changed=1, deleted=1
         )
-        assert {e["reason"] for e in result.shown["unproven"]} == {f"written in {REGIONS['b']}"}
+        assert {e["reason"] for e in result.shown["unproven"]} == {
+            f"written in {REGIONS['b']}",
+            f"deleted in {REGIONS['b']}, which alone has its key",
+        }
     scene.items["spoiled_later"] = 1
     del scene.items["forgotten"]
     scene.agree()

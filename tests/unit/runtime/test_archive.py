@@ -1,7 +1,6 @@
 """The archive's envelope, and which seconds and items a plan and its reader say to be lost."""
 
 import asyncio
-import sqlite3
 from unittest import mock
 
 import msgspec
@@ -24,7 +23,6 @@ from runtime.archive.formats import (
     decode_document,
     encode_document,
 )
-from runtime.archive.overlay import Overlay
 from runtime.archive.plans import WindowReader
 from runtime.archive.reading import PlanReader
 from runtime.objects.memory import MemoryStore
@@ -233,19 +231,3 @@ def test_an_older_base_copy_stands_in_for_one_that_lacks_a_part():
     entry = PartEntry(newer.parts_prefix(FOLDER) + "0", key(1), key(2), 2, 6)
     window.store.content[newer.key(FOLDER)] = encode_document(Base(START, END, [entry]))
     assert window.read(30) == ([1, 2, 3], [])
-
-
-def test_an_overlay_closes_its_database_when_it_is_dropped():
-    database = Overlay(0)._database
-    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
-        database.execute("SELECT 1")
-
-
-def test_the_file_of_an_overlay_shows_no_item():
-    overlay = Overlay(5)
-    overlay.add([(b"a", b"MARKED new", 7), (b"c", None, 8)])
-    overlay.add_undone([(b"b", b"MARKED undone", 9)])
-    overlay.add_earlier([(b"a", b"MARKED old", 3)])
-    assert b"MARKED" not in overlay._database.serialize()
-    bodies = [(each.old, each.new) for each in overlay.page(b"", b"z")[0]]
-    assert bodies == [(b"MARKED old", b"MARKED new"), (None, b"MARKED undone"), (None, None)]

@@ -6,6 +6,8 @@ import pytest
 
 from catalog.backups.rows import BackupRow
 from catalog.backups.times import is_unanswered, moment_of_call_us
+from catalog.json_rows import table_text
+from catalog.tables.system_tables import history_table
 from proto.wire.archive_messages import Archived
 from runtime.archive.formats import (
     BackupManifest,
@@ -75,7 +77,9 @@ def plan_of(store, at_us, begun_us=BEGUN_US):
 def test_every_moment_since_the_window_began_is_read_from_its_manifest(at_us, values):
     store = archive()
     stored = encode_document(
-        BackupManifest(BackupRow("id", "", 1, "", "", 0), plan_of(store, at_us))
+        BackupManifest(
+            BackupRow("id", "", 1, "", table_text(history_table("", 0)), 0), plan_of(store, at_us)
+        )
     )
     assert stored[3] == (3 if at_us < 60 else 1), "older releases read only what needs no undo"
     plan = decode_document(stored, BackupManifest, "k").plan

@@ -22,6 +22,10 @@ def objects_in(archive):
         return {m.name.removeprefix("./"): file.extractfile(m).read() for m in file if m.isfile()}
 
 
+def key_text(item):
+    return item["pk"]["S"], item["sk"]["N"]
+
+
 async def restore(db, backup):
     arn = f"arn:aws:dynamodb:{HERE}:000000000000:table/items/backup/{backup.row.backup_id}"
     request = {"BackupArn": arn, "SSESpecificationOverride": {"Enabled": False}}
@@ -57,8 +61,14 @@ async def test_moments_and_backups_hold_what_they_held(archive):
 
         (backup,) = await listing.backups(store, home)
         await restore(db, backup)
-        assert (await db.on_table("Scan", THERE))["Items"] == expected["backup"]
-        assert (await db.on_table("Scan", THERE, IndexName="by-l"))["Items"] == expected["backup"]
+        assert not table_of_text(backup.row.table).key_schema.secret
+        assert db.router(THERE).catalog.view.tables["items"].key_schema.secret
+        for index in ({}, {"IndexName": "by-l"}):
+            items = (await db.on_table("Scan", THERE, **index))["Items"]
+            assert sorted(items, key=key_text) == sorted(expected["backup"], key=key_text)
+        for item in expected["backup"]:
+            key = {"pk": item["pk"], "sk": item["sk"]}
+            assert (await db.on_table("GetItem", THERE, Key=key))["Item"] == item
 
 
 @pytest.mark.parametrize("undoes", [True, False], ids=["as it is", "with undoing switched off"])

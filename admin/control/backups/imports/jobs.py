@@ -15,8 +15,8 @@ Records that cannot be taken make the import FAILED, but its table stays with al
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, suppress
+from collections.abc import Callable
+from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -24,11 +24,11 @@ from typing import Final
 from admin.control.backups.bucket_failures import REFUSALS, Failure, failure_of, open_bucket
 from admin.control.backups.imports.error_lists import ErrorLists, error_line
 from admin.control.backups.imports.items import Checked, check_entries, layout_of
-from admin.control.backups.imports.sorting import RUN_BYTES, Sorter
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
+from admin.control.backups.sorting import Sorter, next_round, sorted_pages
 from admin.control.backups.sources import OBJECTS_MAX, Batch, read_batches, survey
-from admin.control.jobs import NotYet, Waits
+from admin.control.jobs import Waits
 from catalog.backups.arns import import_arn
 from catalog.backups.imports import (
     ERRORS_LISTED_MAX,
@@ -39,8 +39,7 @@ from catalog.backups.imports import (
 from catalog.job_kinds import Step
 from catalog.rows import JobRow
 from catalog.tables.table_descriptions import TableDescription
-from runtime.archive.formats import ArchivedItem
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, remove, update
+from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
 from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import Bucket, ObjectChanged, ObjectStore, StoreUnavailable
 from runtime.process.platform import Platform
@@ -49,10 +48,6 @@ log = logging.getLogger(__name__)
 
 COMPRESSION_RATIO: Final = 4
 """The compression ratio assumed to choose the number of partitions. A table that gets too few is split later."""
-ROUND_BYTES_MIN: Final = RUN_BYTES
-ROUND_BYTES_MAX: Final = 8 << 30
-"""The most that is sorted at once, by `Sorter.size_bytes`. The temporary file is smaller."""
-ROUND_GROWTH: Final = 8
 
 
 class _Failed(Exception):
@@ -155,7 +150,7 @@ class ImportJobs:
             row.position,
             partial(check_entries, table),
         )
-        sorter, written_bytes, looked_at = Sorter(ROUND_BYTES_MIN), 0, now()
+        sorter, written_bytes, looked_at = next_round(0), 0, now()
         async with aclosing(batches):
             while True:
                 try:
@@ -172,25 +167,17 @@ class ImportJobs:
                 if sorter.is_full:
                     job = await self._write(job, table, sorter, tally, Step.FILL)
                     written_bytes += sorter.size_bytes
-                    grown = max(ROUND_GROWTH * written_bytes, ROUND_BYTES_MIN)
-                    sorter = Sorter(min(grown, ROUND_BYTES_MAX))
+                    sorter = next_round(written_bytes)
                 elif now() - looked_at >= CHECKPOINT_S:
-                    await self._check_table(table)
+                    await self._loads.check_table(table)
                     looked_at = now()
 
     async def _write(
         self, job: JobRow, table: TableDescription, sorter: Sorter, tally: "_Tally", step: Step
     ) -> JobRow:
         """End a round: write its items, and then store the progress."""
-        await self._loads.fill(table, _pages(sorter))
+        await self._loads.fill(table, sorted_pages(sorter))
         return await self._note(job, tally, step)
-
-    async def _check_table(self, table: TableDescription) -> None:
-        """Raise `NotYet` if the table was deleted. Reading alone would not notice that for minutes."""
-        with suppress(CatalogUnavailable):
-            found = await self._catalog.fetch_table(table.name)
-            if found is None or (found.table_id, found.status) != (table.table_id, "CREATING"):
-                raise NotYet("the table is gone")
 
     async def _note(self, job: JobRow, tally: "_Tally", step: Step) -> JobRow:
         """Store the progress. All items that it counts must have been written."""
@@ -228,12 +215,6 @@ class ImportJobs:
         await self._catalog.write([remove(job), update(ended), *writes])
         if row.failure_code:
             log.warning("import failed", extra={"table": row.table_name, "code": row.failure_code})
-
-
-async def _pages(sorter: Sorter) -> AsyncIterator[list[ArchivedItem]]:
-    pages = sorter.pages()
-    while (page := await asyncio.to_thread(next, pages, None)) is not None:
-        yield page
 
 
 def _check_all_read(job: JobRow, row: ImportRow) -> None:

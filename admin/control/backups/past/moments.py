@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
+from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import ArchiveRow, Moment, Window, row_name
 from catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
 from catalog.cluster_backups.wording import time_text
@@ -104,6 +105,21 @@ class Moments:
             await asyncio.sleep(ASK_AGAIN_S)
             table = self._catalog.view.tables_by_id.get(table.table_id, table)
         return until, None
+
+    async def keyed_alike(
+        self, table: TableDescription, since: Moment, until: Moment
+    ) -> TableDescription:
+        """Return a table `as_archived` at two moments, between which its keys must not have been converted."""
+        row = await self._row(table)
+        first, last = row.window(since.folder), row.window(until.folder)
+        if first is None or last is None:
+            raise NoSuchMoment(why_not_offered(row, since.at_us // 1000, self._now_ms()))
+        if first.plain_table_id != last.plain_table_id:
+            raise NoSuchMoment(
+                f"the keys of table {table.name} were converted after {time_text(since.at_us // 1000)}, "
+                "so its changes since then cannot be read. Restore it to that time instead"
+            )
+        return as_archived(table, first)
 
     async def windows(self, table: TableDescription) -> list[Window]:
         """Return the windows that a table offers, the oldest first."""

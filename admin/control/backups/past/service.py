@@ -5,7 +5,7 @@ No job keeps the sweeper from deleting what a call reads, and none is needed: ev
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, TypeVar
@@ -15,19 +15,23 @@ from msgspec import DecodeError, json
 
 from admin.control.backups.cuts import Cuts, Lost
 from admin.control.backups.past.moments import Behind, Moments, NoSuchMoment, windows_from
+from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import Moment, Window
 from catalog.cluster_backups.wording import time_text
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import AccessDeniedError, ValidationError
 from datamodel.expressions.digests import digest_of_item
 from datamodel.items.attribute_values import AttributeValue, normalise_value
-from datamodel.items.items import decode_item, normalise_item
+from datamodel.items.items import Item, decode_item, normalise_item
 from datamodel.items.key_encoding import (
+    KEYSPACE_SIZE,
+    KeySchema,
     check_key,
     check_partition_value,
     collection_range,
-    decode_key,
+    collection_start,
     encode_key,
+    key_of,
 )
 from proto import admin_pb2
 from runtime.archive.ranges import KeyRanges
@@ -131,7 +135,7 @@ class PastReads:
     ) -> AsyncIterator[admin_pb2.ItemChanges]:
         """Stream the items that were written between two times, in any region, as the table had them at both."""
         async with _serving(self._streams, context):
-            table, ranges = await self._open(
+            table, values = await self._open(
                 request.table_name, request.table_id, request.partition_keys
             )
             since = await self._moment(table, request.since_ms)
@@ -140,6 +144,12 @@ class PastReads:
                 times = time_text(request.since_ms), time_text(request.until_ms)
                 raise ValidationError(f"the start {times[0]} is later than the end {times[1]}")
             arrived, watermark = await self._moments.complete(table, until)
+            archived = await self._moments.keyed_alike(table, since, arrived)
+            chosen = {
+                collection_range(archived.table_id, archived.key_schema, v): v for v in values
+            }
+            ranges = KeyRanges(chosen) if chosen else None
+            named = {start[KEYSPACE_SIZE:]: value for (start, _), value in chosen.items()}
             by_stamps = ByStamps(until.at_us, watermark)
             reading = self._cuts.differences(since, arrived, request.after, ranges, by_stamps)
             async with aclosing(reading) as batches:
@@ -147,7 +157,8 @@ class PastReads:
                     for page in _pages(
                         batch, lambda each: len(each.old or b"") + len(each.new or b"")
                     ):
-                        yield admin_pb2.ItemChanges(changes=[_change(table, each) for each in page])
+                        changes = [_change(table.key_schema, named, each) for each in page]
+                        yield admin_pb2.ItemChanges(changes=changes)
 
     async def item_history(
         self, request: admin_pb2.ReadItemHistoryRequest, context: Any
@@ -175,12 +186,20 @@ class PastReads:
                 if page.until_us < until_us and not (request.until_us or page.trouble):
                     page.trouble = f"the archive of table {table.name} has a gap after that"
                 since_us = min(request.since_us, page.until_us)
-                await self._fill(page, key, windows_from(windows, since_us))
+                await self._fill(page, table, key, windows_from(windows, since_us))
             return page
 
-    async def _fill(self, page: admin_pb2.ItemHistory, key: bytes, windows: list[Window]) -> None:
+    async def _fill(
+        self,
+        page: admin_pb2.ItemHistory,
+        table: TableDescription,
+        attributes: Item,
+        windows: list[Window],
+    ) -> None:
         """Add the versions up to the page's `until_us`, which lies in the last window, and say where to go on."""
         window = windows[-1]
+        archived = as_archived(table, window)
+        key = encode_key(archived.table_id, archived.key_schema, attributes)
         versions: list[Version] = []
         from_us = page.until_us
         if from_us > window.earliest_us:
@@ -197,8 +216,8 @@ class PastReads:
 
     async def _open(
         self, name: str, table_id: int, partition_keys: Sequence[str]
-    ) -> tuple[TableDescription, KeyRanges | None]:
-        """Return a table that the caller may read, wholly or in some partition keys, and the ranges of those."""
+    ) -> tuple[TableDescription, list[AttributeValue]]:
+        """Return a table that the caller may read, wholly or in some partition keys, and the values of those."""
         if len(partition_keys) > PARTITION_KEYS_MAX:
             raise ValidationError(f"name at most {PARTITION_KEYS_MAX} partition keys")
         found = await self._catalog.fetch_table(name)
@@ -217,13 +236,12 @@ class PastReads:
                     f"the partition key {schema.partition_name} has the type {schema.partition_type}"
                 )
             check_partition_value(schema.partition_name, value)
-        ranges = [collection_range(table.table_id, schema, value) for value in values]
-        return table, KeyRanges(ranges) if ranges else None
+        return table, values
 
     async def _open_item(
         self, request: admin_pb2.ReadItemHistoryRequest
-    ) -> tuple[TableDescription, bytes]:
-        """Return the table of an item that the caller may get, and the item's keyspace key."""
+    ) -> tuple[TableDescription, Item]:
+        """Return the table of an item that the caller may get, and the item's key attributes."""
         key, _ = normalise_item(_decoded(request.key))
         found = await self._catalog.fetch_table(request.table_name)
         value = None if found is None else key.get(found.key_schema.partition_name)
@@ -235,7 +253,7 @@ class PastReads:
             wanted = " and ".join(f"{name} of type {kind}" for name, kind in types.items())
             raise ValidationError(f"a key of table {table.name} consists of {wanted}")
         check_key(schema, key)
-        return table, encode_key(table.table_id, schema, key)
+        return table, key
 
     def _usable(self, name: str, table_id: int, table: TableDescription | None) -> TableDescription:
         if table is None or table.status == "DELETING":
@@ -249,6 +267,8 @@ class PastReads:
                 f"table {name} is a strong table, whose past the stretch cluster has: "
                 "give --admin the address of one of that cluster's admins"
             )
+        if table_id and table_id == table.converted_from:
+            raise _NoSuchTable(f"the keys of table {name} were converted meanwhile: begin again")
         if table_id and table_id != table.table_id:
             raise _NoSuchTable(f"table {name} was deleted meanwhile, and another one has its name")
         if refusal := table.key_refusal or key_refusal(self._catalog.view, table.table_id):
@@ -302,12 +322,20 @@ def _decoded(text: str) -> Any:
         raise ValidationError("a key is not JSON") from None
 
 
-def _change(table: TableDescription, of: Difference) -> admin_pb2.ItemChange:
+def _change(
+    schema: KeySchema, named: Mapping[bytes, AttributeValue], of: Difference
+) -> admin_pb2.ItemChange:
+    """Return the message for a change. `named` has the caller's partition keys, by the start of their keys."""
     change = admin_pb2.ItemChange(key=of.key, old=of.old, new=of.new, time_us=of.time_us)
     if of.unproven is not None:
         # A caller that does not know these fields finds nothing to undo.
         change.old, change.region = change.new, of.unproven
-        change.unproven_key = json.encode(decode_key(table.key_schema, of.key))
+        if of.any_body:
+            key = key_of(schema, decode_item(of.any_body))
+        else:
+            value = named.get(collection_start(bytes(KEYSPACE_SIZE) + of.key)[KEYSPACE_SIZE:])
+            key = {} if value is None else {schema.partition_name: value}
+        change.unproven_key = json.encode(key)
     return change
 
 

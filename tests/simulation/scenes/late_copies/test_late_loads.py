@@ -206,7 +206,7 @@ def test_a_bulk_put_does_not_end_while_a_put_that_nobody_repeats_may_arrive(load
 
 def test_of_equal_keys_in_an_import_the_last_stays(loading, monkeypatch):
     # Within one round the sorter keeps only the last, so each item gets a round of its own.
-    monkeypatch.setattr("admin.control.backups.imports.jobs.ROUND_BYTES_MIN", 1)
+    monkeypatch.setattr("admin.control.backups.sorting.ROUND_BYTES_MIN", 1)
 
     def arrive_behind_the_last(write: Write, tell: Callable[[], None]) -> None:
         if b"last" in write.actions[0].body:

@@ -1,4 +1,4 @@
-"""The sort of an import: the last item of each key, in order, with bounded memory and on a disk that fails."""
+"""The sort of a load: the last item of each key, in order, with bounded memory and on a disk that fails."""
 
 import errno
 import random
@@ -8,8 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from admin.control.backups.imports import sorting
-from admin.control.backups.imports.sorting import Sorter
+from admin.control.backups import sorting
+from admin.control.backups.sorting import Sorter
+from runtime.archive import sorted_runs
 from runtime.archive.formats import ArchivedItem
 
 NO_LIMIT = 1 << 40
@@ -18,8 +19,8 @@ NO_LIMIT = 1 << 40
 @pytest.fixture(autouse=True)
 def small(monkeypatch):
     monkeypatch.setattr(sorting, "RUN_BYTES", 20_000)
-    monkeypatch.setattr(sorting, "BLOCK_BYTES", 1_000)
-    monkeypatch.setattr(sorting, "PAGE_BYTES", 5_000)
+    monkeypatch.setattr(sorted_runs, "BLOCK_BYTES", 1_000)
+    monkeypatch.setattr(sorted_runs, "PAGE_BYTES", 5_000)
 
 
 def batch(rng, keys, sizes=(20,)):
@@ -56,7 +57,7 @@ def test_the_last_item_of_each_key_comes_in_order(keys, batches):
 
 def test_memory_holds_a_small_part_of_the_items(monkeypatch):
     monkeypatch.setattr(sorting, "RUN_BYTES", 200_000)
-    monkeypatch.setattr(sorting, "BLOCK_BYTES", 10_000)
+    monkeypatch.setattr(sorted_runs, "BLOCK_BYTES", 10_000)
     sorter, rng = Sorter(NO_LIMIT), random.Random(1)
     tracemalloc.start()
     try:
@@ -112,7 +113,7 @@ def test_a_disk_that_fails_makes_it_full_and_loses_nothing(monkeypatch, caplog, 
 def test_a_damaged_file_gives_no_wrong_item():
     sorter = Sorter(NO_LIMIT)
     fill(sorter, 20)
-    sorter._file.seek(20)
-    sorter._file.write(b"damage")
+    sorter._runs._file.seek(20)
+    sorter._runs._file.write(b"damage")
     with pytest.raises(OSError, match="is damaged"):
         given(sorter)

@@ -3,7 +3,6 @@
 import pytest
 
 from catalog.regions import region_number
-from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, decode_key, encode_key
 from proto.wire.archive_messages import Watermark
 from proto.wire.feed_messages import GlobalIndexRule
 from storagenode.workers.archive.origins import Watermarks, origin_of
@@ -68,11 +67,3 @@ def test_an_idle_partition_keeps_two_watermarks_and_each_segment_begins_with_one
     assert told.of_segment(2, 5) == [(1, Watermark(20, 1)), (1, Watermark(40, 35))]
     told.drop(5)
     assert told.of_segment(5, 6) == [(0, Watermark(40, 35)), (0, Watermark(50, 45))]
-
-
-@pytest.mark.parametrize("partition", [{"S": "ä\0\1"}, {"N": "-1.5"}, {"B": "AAEA/wA="}])
-@pytest.mark.parametrize("sort", [None, {"S": "\0\1"}, {"N": "0"}, {"B": "AAE="}])
-def test_the_key_of_an_absent_item_can_be_named(partition, sort):
-    schema = KeySchema("p", *partition, *(("s", *sort) if sort else ()))
-    key = {"p": partition} | ({"s": sort} if sort else {})
-    assert decode_key(schema, encode_key(300, schema, key)[KEYSPACE_SIZE:]) == key
