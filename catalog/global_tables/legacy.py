@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from catalog.global_tables.key_secrets import without_secret
 from catalog.global_tables.locked_replicas import render_replica_status
 from catalog.global_tables.members import Event, Member, State, members_of
 from catalog.global_tables.membership import founded, replication_of, with_event, with_new_replica
@@ -127,7 +128,7 @@ def check_alike(table: TableDescription, other: TableDescription, region: str) -
 
 def differences(table: TableDescription, other: TableDescription) -> str:
     """Name the settings in which two tables differ although all replicas must agree; empty if there are none."""
-    if table.key_schema != other.key_schema:
+    if without_secret(table).key_schema != without_secret(other).key_schema:
         return "primary key"
 
     def indexes(one: TableDescription) -> Any:

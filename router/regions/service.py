@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
+from catalog.global_tables.key_secrets import why_keys_are_refused
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.watching import why_refused
 from catalog.migrations.m4_peers import UPGRADE_ADVICE
@@ -254,6 +255,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         services = self._services
         try:
             table, now_us = self._row(request), int(services.wall_clock() * 1_000_000)
+            if table.replication is None or table.replication.global_id != request.global_id:
+                raise _Refused(_Status.FAILED_PRECONDITION, f"{table.name} is another table here")
             return await read_proof(services.client, services.catalog.view, table, now_us)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
@@ -267,6 +270,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         now_us = int(services.wall_clock() * 1_000_000)
         try:
             table = self._row(request)
+            _check_keys(table, request.global_id)
             self._check_writer(request)
             return await answer_pull(services.client, services.catalog.view, table, request, now_us)
         except _Refused as refused:
@@ -278,14 +282,12 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
     def _row(
         self, request: replication_pb2.ProveRequest | replication_pb2.PullRequest
     ) -> TableDescription:
-        """Return the row of the table that is meant, even if it is locked, or is being created or deleted."""
+        """Return the row that has the name, even if it is locked, or is being created or deleted."""
         self._check_meant(request.to)
         name = request.table_name
         table = self._services.catalog.view.tables.get(name)
         if table is None:
             raise _Refused(_Status.NOT_FOUND, f"there is no table {name} here")
-        if table.replication is None or table.replication.global_id != request.global_id:
-            raise _Refused(_Status.FAILED_PRECONDITION, f"{name} is another table here")
         return table
 
     async def Digests(  # noqa: N802
@@ -365,9 +367,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             raise _Refused(_Status.PERMISSION_DENIED, str(error)) from error
         if entry is None:
             raise _Refused(_Status.NOT_FOUND, f"no table {name} serves items here")
-        replication = entry.description.replication
-        if replication is None or replication.global_id != global_id:
-            raise _Refused(_Status.FAILED_PRECONDITION, f"{name} is another table here")
+        _check_keys(entry.description, global_id)
         if entry.description.key_refusal:
             raise _Refused(_Status.UNAVAILABLE, entry.description.key_refusal)
         return entry
@@ -387,7 +387,15 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         found = self._services.tables.awaiting_copy.get(entry.name, found)
         if isinstance(found, DynamoDBError):
             raise _Refused(_Status.UNAVAILABLE, found.message)
+        if found.table_id != entry.table_id:
+            raise _Refused(_Status.UNAVAILABLE, "the table's items have moved")
         return found
+
+
+def _check_keys(table: TableDescription, their_id: str) -> None:
+    """Refuse a call about another table, or with keys that are made from another secret."""
+    if reason := why_keys_are_refused(table, their_id):
+        raise _Refused(_Status.FAILED_PRECONDITION, reason)
 
 
 def _check_members(replication: Replication | None, request: replication_pb2.ApplyRequest) -> None:

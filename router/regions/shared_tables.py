@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from catalog.global_tables.key_secrets import without_secret
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from catalog.stored_rows import row_item
 from datamodel.errors import AccessDeniedError, ValidationError
@@ -56,7 +57,7 @@ async def describe_table(
             return DescribeTableResponse(kms_key_refusal=error.message)
     table = await fetch_table(name, call, left_s(call))
     if table is None:
-        return DescribeTableResponse()
+        return DescribeTableResponse(takes_secrets=True)
     sizes = await services.regional.size_of(table)
     targets = await fetch_table_targets(name, call)
     policy = await services.catalog.fetch(
@@ -64,7 +65,8 @@ async def describe_table(
     )
     return DescribeTableResponse(
         resource_policy="" if policy is None else policy.document,
-        description=msgspec.json.encode(row_item(table)),
+        description=msgspec.json.encode(row_item(without_secret(table))),
         item_count=sizes.item_count,
+        takes_secrets=True,
         scalable_targets=[msgspec.json.encode(target) for target in targets],
     )

@@ -50,7 +50,36 @@ async def describe_elsewhere(region: str, name: str, call: Call) -> FoundTable |
     Raises:
         RegionUnavailable: Nobody can say.
     """
-    answer = await _ask(replication_pb2.DescribeTableRequest(table_name=name, to=region), call)
+    return _found(
+        await _ask(replication_pb2.DescribeTableRequest(table_name=name, to=region), call)
+    )
+
+
+async def describe_new_member(
+    region: str, table: TableDescription, call: Call
+) -> FoundTable | None:
+    """The namesake of a table in a region that is to get a replica of it; None if there is none.
+
+    Raises:
+        RegionUnavailable: Nobody can say.
+        ValidationError: The region cannot have such a table.
+    """
+    request = replication_pb2.DescribeTableRequest(table_name=table.name, to=region)
+    answer = await _ask(request, call)
+    if table.key_schema.secret and not answer.takes_secrets:
+        raise needs_upgrade(region, table.name)
+    return _found(answer)
+
+
+def needs_upgrade(cluster: str, table_name: str) -> ValidationError:
+    """The error for a region, or the stretch cluster, whose release cannot have a table with a secret."""
+    return ValidationError(
+        f"Table {table_name} stores its keys as keyed digests, which the release in {cluster} cannot. "
+        f"Upgrade all processes of {cluster} first."
+    )
+
+
+def _found(answer: replication_pb2.DescribeTableResponse) -> FoundTable | None:
     if not answer.description:
         return None
     table = parse_row(msgspec.json.decode(answer.description))

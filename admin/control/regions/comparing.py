@@ -27,6 +27,7 @@ from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from admin.control.regions.survey import ReplicaSurvey
 from catalog.regions import region_number
+from catalog.global_tables.key_secrets import keyed_id
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import table_range
@@ -317,8 +318,7 @@ async def compare_regions(
     own = replication.region
     here = VersionReader(client, catalog.view, table.table_id, client.now)
     remotes = {
-        name: Remote(survey.peers, name, table.name, replication.global_id)
-        for name in replication.peers
+        name: Remote(survey.peers, name, table.name, keyed_id(table)) for name in replication.peers
     }
     for replica in replication.replicas:
         name = replica.region

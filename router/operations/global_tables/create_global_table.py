@@ -19,7 +19,7 @@ from datamodel.errors import ServiceUnavailableError
 from router.context import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
-from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
+from router.tables.other_regions import RegionUnavailable, describe_new_member, regions
 from runtime.cluster.catalog import RowWrite, insert
 
 
@@ -56,7 +56,7 @@ async def check_members(names: Sequence[str], table: TableDescription, call: Cal
     """
     try:
         answers = await asyncio.gather(
-            *(describe_elsewhere(region, table.name, call) for region in names)
+            *(describe_new_member(region, table, call) for region in names)
         )
     except RegionUnavailable as error:
         raise ServiceUnavailableError from error

@@ -37,7 +37,12 @@ from router.routing.clusters import Cluster
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_namesake, fetch_table
 from router.tables.management import change_catalog, change_table, hold, left_s, now_ms
-from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
+from router.tables.other_regions import (
+    RegionUnavailable,
+    describe_elsewhere,
+    describe_new_member,
+    regions,
+)
 from router.tables.stretch_rows import fetch_settled_stretch_row, fetch_stretch_row, stretch_cluster
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, unchanged, update
 
@@ -87,7 +92,7 @@ async def _make_strong(
             raise ResourceInUseError(IN_USE)
     await check_can_keep_recovery(table, stretch, call)
     await _check_stretch_name_is_free(table, stretch, call)
-    await _check_name_is_free(name, new_replicas(request), call)
+    await _check_new_replicas(table, new_replicas(request), call)
     return await change_table(name, call, lambda: table_not_found(name), begin)
 
 
@@ -126,15 +131,15 @@ async def _check_stretch_name_is_free(
         raise already_there(name)
 
 
-async def _check_name_is_free(name: str, replicas: Sequence[str], call: Call) -> None:
-    """Refuse a name that the region of a new replica has. A region without an address here is not asked."""
+async def _check_new_replicas(table: TableDescription, replicas: Sequence[str], call: Call) -> None:
+    """Refuse a region that has the table's name, or cannot have the table. One without an address is not asked."""
     linked = [each for each in replicas if each in regions(call.services)]
     try:
-        answers = await asyncio.gather(*(describe_elsewhere(each, name, call) for each in linked))
+        answers = await asyncio.gather(*(describe_new_member(each, table, call) for each in linked))
     except RegionUnavailable as error:
         raise ServiceUnavailableError from error
     if any(each is not None for each in answers):
-        raise already_there(name)
+        raise already_there(table.name)
 
 
 async def _give_up(request: UpdateTableInput, name: str, call: Call) -> TableDescription:

@@ -26,6 +26,7 @@ from router.tables.management import left_s, now_ms
 from router.tables.other_regions import (
     RegionUnavailable,
     describe_elsewhere,
+    describe_new_member,
     find_key_elsewhere,
     regions,
 )
@@ -70,7 +71,7 @@ async def replica_change(
         targets = await fetch_table_targets(name, call)
         check_writes_are_scaled(table, targets)
         try:
-            found = await describe_elsewhere(update.Create.RegionName, name, call)
+            found = await describe_new_member(update.Create.RegionName, table, call)
         except RegionUnavailable as error:
             raise ServiceUnavailableError from error
         if found is not None:

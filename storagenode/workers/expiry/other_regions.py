@@ -16,6 +16,7 @@ from typing import Any, Final
 import grpc
 import msgspec
 
+from catalog.global_tables.key_secrets import keyed_id
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.repairs import horizon_us
 from catalog.regions import Replication
@@ -145,7 +146,7 @@ class OtherRegions:
             if not left:
                 break
             request = replication_pb2.ListVersionsRequest(
-                table_name=table.name, global_id=table.replication.global_id, keys=left, to=region
+                table_name=table.name, global_id=keyed_id(table), keys=left, to=region
             )
             listed = await self._call(region, "ListVersions", request)
             theirs = {each.key: (each.timestamp, each.region) for each in listed.items}

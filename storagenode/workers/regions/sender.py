@@ -19,6 +19,7 @@ import grpc
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
+from catalog.global_tables.key_secrets import keyed_id
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
 from catalog.migrations.departures import departure_ms
@@ -138,7 +139,7 @@ class RegionChannels:
         own = table.replication.region
         return replication_pb2.ApplyRequest(
             table_name=table.name,
-            global_id=table.replication.global_id,
+            global_id=keyed_id(table),
             versions=versions,
             region=own,
             departed_ms=departure_ms(table.replication, own),

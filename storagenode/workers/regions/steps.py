@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 import grpc
 
+from catalog.global_tables.key_secrets import keyed_id
 from datamodel.errors import MalformedItem
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
@@ -257,7 +258,7 @@ class Step:
             raise Blocked(APART_REASON if peers.is_apart else "nobody said where the source is")
         request = PullRequest(
             table_name=table.name,
-            global_id=table.replication.global_id,
+            global_id=keyed_id(table),
             to=region,
             region=table.replication.region,
             **peers.caller(region),
