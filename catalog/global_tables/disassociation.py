@@ -11,6 +11,7 @@ import json
 from dataclasses import replace
 from typing import Final
 
+from catalog.global_tables.key_secrets import is_changing_keys
 from catalog.global_tables.locked_replicas import lock_in
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.shared_settings import of_region, value_in, with_settings
@@ -77,6 +78,8 @@ def why_it_stays(table: TableDescription) -> str:
         return f"its own replica is {own.state.name.lower()}"
     if table.key_refusal:
         return "its KMS key cannot be used"
+    if is_changing_keys(table):
+        return "its keys are being converted"
     for replica in replication.replicas:
         if replica.status != "ACTIVE":
             return f"the replica in {replica.region} is {replica.status}"

@@ -1,13 +1,46 @@
-"""Which secret a global table's keys are made from, and how regions tell each other. Pure.
+"""Which secret a global table's keys are made from, and how its regions agree on a new one. Pure.
 
-All replicas have one secret, or all have plain keys. A call that carries stored keys names the table by `keyed_id`,
-so a replica never takes keys that were made from another secret than its own.
+A call that carries stored keys names the table by `keyed_id`, so a replica never takes keys that were made from
+another secret than its own. One whose secret is not the agreed one converts its keys, steered by shared settings:
+
+    proposed-secret   for a table with plain keys. The later of two proposals wins
+    ready@<region>    the fingerprint of the secret for which that region has a copy that is close behind
+    secret            the proposal with which a region has committed, once all members were ready
+    joined@<region>   the secret of the global table that a table with another one has joined (version 2017.11.29)
+    copied@<region>   what that replica's old partitions had proved, which its new ones inherit
+
+A region that knows a proposal makes none, and is never ready for an earlier one. So all can be ready for only one.
+It creates no replica either, and its members travel with its settings. So whoever hears that it is ready has heard
+of all members that it has created. The last two settings begin with a TableId, and say nothing of a later table.
 """
 
+import json
 from dataclasses import replace
 from hashlib import blake2b
+from typing import Final, NamedTuple
 
+from catalog.global_tables.members import State, members_of
+from catalog.global_tables.repairs import with_repair_requested
+from catalog.global_tables.shared_settings import with_settings
+from catalog.regions import Replication
 from catalog.tables.table_descriptions import TableDescription
+
+_PROPOSED: Final = "proposed-secret"
+_READY: Final = "ready@"
+_FINAL: Final = "secret"
+_JOINED: Final = "joined@"
+_COPIED: Final = "copied@"
+
+
+class Inheritance(NamedTuple):
+    """What all partitions of a replica had proved when their items were copied (`region_messages.Repairs`)."""
+
+    fresh_us: int
+    is_whole: bool
+    awaits_items: bool
+
+
+# --- between regions ---
 
 
 def keyed_id(table: TableDescription) -> str:
@@ -15,9 +48,15 @@ def keyed_id(table: TableDescription) -> str:
 
     A release without secrets takes that for another table's id, and refuses the call.
     """
-    assert table.replication is not None, "it is a replica"
-    global_id, secret = table.replication.global_id, table.key_schema.secret
+    global_id, secret = _replication(table).global_id, table.key_schema.secret
     return f"{global_id}#{_fingerprint(secret)}" if secret else global_id
+
+
+def translates_from(table: TableDescription, their_id: str) -> bool:
+    """Return whether a table has its final secret, and a `keyed_id` is that of a replica with plain keys."""
+    if table.replication is None or their_id != table.replication.global_id:
+        return False
+    return bool(table.key_schema.secret) and wanted_secret(table) is None
 
 
 def _fingerprint(secret: bytes) -> str:
@@ -31,15 +70,143 @@ def why_keys_are_refused(table: TableDescription, their_id: str) -> str:
         return f"{table.name} is another table here"
     if their_id == keyed_id(table):
         return ""
-    if not table.key_schema.secret:
+    if wanted_secret(table) is not None or not table.key_schema.secret:
         return f"{replication.region} has yet to convert the keys of {table.name}"
-    if their_id == replication.global_id:
-        return (
-            f"{replication.region} has converted the keys of {table.name}, and the caller has not"
-        )
-    return f"{replication.region} has another secret for the keys of {table.name}"
+    return f"{replication.region} has another secret for {table.name}: the caller has yet to convert its keys"
 
 
-def without_secret(table: TableDescription) -> TableDescription:
-    """Return a row as anybody who reaches the port for regions may see it."""
-    return replace(table, key_schema=replace(table.key_schema, secret=b""))
+def without_secrets(table: TableDescription) -> TableDescription:
+    """Return a row as anybody who reaches the service for regions may see it."""
+    table = replace(table, key_schema=replace(table.key_schema, secret=b""))
+    if (replication := table.replication) is None:
+        return table
+    kept = (s for s in replication.settings if not s.name.startswith((_PROPOSED, _FINAL, _JOINED)))
+    return replace(table, replication=replace(replication, settings=tuple(kept)))
+
+
+# --- which secret a replica is to have ---
+
+
+def agreed_secret(table: TableDescription) -> bytes:
+    """Return the secret with which a replica is made, or which a table takes when it joins this one."""
+    due = _due_secret(table)
+    return table.key_schema.secret if due is None else due
+
+
+def wanted_secret(table: TableDescription) -> bytes | None:
+    """Return the secret to which this region's replica is to convert its keys; None if it keeps them."""
+    replication = table.replication
+    own = None if replication is None else members_of(replication).get(replication.region)
+    if replication is None or own is None or own.has_ended or own.state is State.STALE:
+        return None
+    due = _due_secret(table)
+    if due is None and not table.key_schema.secret:
+        due = bytes.fromhex(replication.setting(_PROPOSED) or "") or None
+    return due
+
+
+def _due_secret(table: TableDescription) -> bytes | None:
+    """Return the secret that another replica has already, and that this one lacks."""
+    replication = _replication(table)
+    match replication.setting(_JOINED + replication.region):
+        case [table.uuid, secret]:
+            return bytes.fromhex(secret)
+    final = replication.setting(_FINAL)
+    return bytes.fromhex(final) if final and not table.key_schema.secret else None
+
+
+def why_no_proposal(table: TableDescription) -> str:
+    """Return which replica stands in the way of a proposal; empty if none does, or the table is regional."""
+    if table.replication is None:
+        return ""
+    members = members_of(table.replication)
+    if not members or not all(each.can_repair or each.has_ended for each in members.values()):
+        return "its replicas are not migrated yet"
+    for region, each in members.items():
+        if each.state is not State.ACTIVE and not each.has_ended:
+            return f"its replica in {region} is {each.state.name.lower()}"
+    return ""
+
+
+def with_secret_proposed(table: TableDescription, secret: bytes, now_ms: int) -> TableDescription:
+    """Return a replica with plain keys, in the same version, that asks all regions to convert them."""
+    assert wanted_secret(table) is None, "a second proposal could win after a region has committed"
+    return with_settings(table, {_PROPOSED: json.dumps(secret.hex())}, now_ms)
+
+
+def with_secret_joined(table: TableDescription, secret: bytes, now_ms: int) -> TableDescription:
+    """Return a table that has just joined a global table with this secret, in the same version."""
+    if secret == table.key_schema.secret:
+        return table
+    name = _JOINED + _replication(table).region
+    return with_settings(table, {name: json.dumps([table.uuid, secret.hex()])}, now_ms)
+
+
+# --- from the copy to the commit point ---
+
+
+def with_copy_ready(table: TableDescription, now_ms: int) -> TableDescription:
+    """Return a replica, in the same version, that tells the others that it can commit."""
+    secret = wanted_secret(table)
+    assert secret is not None, "it is being converted"
+    name = _READY + _replication(table).region
+    return with_settings(table, {name: json.dumps(_fingerprint(secret))}, now_ms)
+
+
+def unready_regions(table: TableDescription) -> list[str]:
+    """Return the regions whose copies a commit must wait for, this one too.
+
+    Between the first commit and the last, changes flow only towards the converted replicas. So that time is short.
+    """
+    secret = wanted_secret(table)
+    if secret is None or _due_secret(table) is not None:
+        return []
+    replication = _replication(table)
+    return [
+        region
+        for region, each in members_of(replication).items()
+        if not each.has_ended
+        and each.state is not State.STALE
+        and replication.setting(_READY + region) != _fingerprint(secret)
+    ]
+
+
+def must_convert_first(table: TableDescription) -> bool:
+    """Return whether a replica cannot leave now: others may have converted, and could not pull its writes."""
+    if wanted_secret(table) is None or table.awaits_copy or not table.serves_items:
+        return False
+    return _replication(table).region not in unready_regions(table)
+
+
+def is_changing_keys(table: TableDescription) -> bool:
+    """Return whether a table's keys are being converted, or are about to be. It gets no new replica meanwhile."""
+    return bool(table.converts_to) or wanted_secret(table) is not None
+
+
+def committed_replica(
+    table: TableDescription, copy: TableDescription, inheritance: Inheritance, now_ms: int
+) -> TableDescription:
+    """Return a replica, in the same version, with the shared settings that it has once its copy takes its place.
+
+    What its old partitions have not sent is dropped with them. The repair of the new epoch brings that.
+    """
+    region, secret = _replication(table).region, copy.key_schema.secret
+    changed = {_COPIED + region: json.dumps([copy.uuid, *inheritance])}
+    if _due_secret(table) is None:
+        changed[_FINAL] = json.dumps(secret.hex())
+    noted = with_settings(table, changed, now_ms)
+    return with_repair_requested(noted, f"keys converted:{copy.uuid}", now_ms)
+
+
+def inheritance_of(table: TableDescription) -> Inheritance | None:
+    """Return what a replica's partitions have inherited; None unless a key conversion has filled them."""
+    replication = _replication(table)
+    match replication.setting(_COPIED + replication.region):
+        case [table.uuid, *values]:
+            return Inheritance(*values)
+    return None
+
+
+def _replication(table: TableDescription) -> Replication:
+    assert table.replication is not None, "it is a replica"
+    return table.replication

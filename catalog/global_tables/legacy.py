@@ -13,10 +13,11 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from catalog.global_tables.key_secrets import without_secret
+from catalog.global_tables.key_secrets import without_secrets
 from catalog.global_tables.locked_replicas import render_replica_status
 from catalog.global_tables.members import Event, Member, State, members_of
 from catalog.global_tables.membership import founded, replication_of, with_event, with_new_replica
+from catalog.global_tables.replica_updates import check_keys_stay
 from catalog.regions import Replication, TableReplica, have_numbers_of_their_own
 from catalog.tables.table_descriptions import INVALID, TableDescription
 from datamodel.api.requests.global_tables import ReplicaUpdate
@@ -128,7 +129,7 @@ def check_alike(table: TableDescription, other: TableDescription, region: str) -
 
 def differences(table: TableDescription, other: TableDescription) -> str:
     """Name the settings in which two tables differ although all replicas must agree; empty if there are none."""
-    if without_secret(table).key_schema != without_secret(other).key_schema:
+    if without_secrets(table).key_schema != without_secrets(other).key_schema:
         return "primary key"
 
     def indexes(one: TableDescription) -> Any:
@@ -159,6 +160,7 @@ def new_global_table(
         raise GlobalTableAlreadyExistsError(
             f"Global table already exists: Global table with name: '{table.name}' already exists."
         )
+    check_keys_stay(table)
     changed = founded(table, region, now_ms, is_legacy=True)
     for name in sorted(set(names) - {region}):
         changed = with_new_replica(changed, name, now_ms)
@@ -205,6 +207,7 @@ def update_global_table(
                     f"Replica already exists: Global table with name: '{table.name}' has a replica in region: "
                     f"'{name}'."
                 )
+            check_keys_stay(table)
             changed = with_new_replica(changed, name, now_ms)
         if each.Delete is not None:
             name = each.Delete.RegionName

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TypeAlias
 
+from catalog.global_tables.key_secrets import must_convert_first
 from catalog.global_tables.locked_replicas import lock_in
 from catalog.global_tables.members import Event, State
 from catalog.global_tables.membership import (
@@ -121,6 +122,8 @@ def next_step(table: TableDescription, order: Order | None, reports: Reports) ->
     if order is None:
         is_unsure = needs_own_proof(replication, None) and not here.is_proved
         return "its partitions do not answer" if is_unsure else ""
+    if must_convert_first(table):
+        return "its keys are being converted"
     if table.status == "DELETING":
         return _deleted(table, order, reports)
     if order.is_disassociation:

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from catalog.global_tables.key_secrets import agreed_secret, is_changing_keys
 from catalog.global_tables.members import Event
 from catalog.global_tables.membership import (
     founded,
@@ -154,6 +155,8 @@ def update_replicas(
         _check_region(update, table, region, known)
     if table.status != "ACTIVE" and not gets_heir:
         raise ResourceInUseError(IN_USE)
+    if updates[0].Create is not None and not gets_heir:
+        check_keys_stay(table)
     if updates[0].Update is not None:
         changed = table
         for update in updates:
@@ -193,6 +196,17 @@ def _check_region(
     needs_name = key is not None and not key.is_managed and update.Create is not None
     if (key is None and is_named) or (needs_name and not is_named):
         raise ValidationError(NO_KEYS)
+
+
+def check_keys_stay(table: TableDescription) -> None:
+    """Refuse a new replica of a table whose keys are being converted. Raises `ResourceInUseError`."""
+    if is_changing_keys(table):
+        raise keys_in_conversion(table.name)
+
+
+def keys_in_conversion(table_name: str) -> ResourceInUseError:
+    """The error for a change of replicas that must wait for a key conversion."""
+    return ResourceInUseError(f"{IN_USE} The keys of table {table_name} are being converted.")
 
 
 def already_there(table_name: str) -> ValidationError:
@@ -324,6 +338,7 @@ def replica_of(
         table,
         table_id=0,
         uuid=uuid,
+        key_schema=replace(table.key_schema, secret=agreed_secret(table)),
         status="CREATING",
         created_ms=now_ms,
         deleted_ms=None,
@@ -339,6 +354,9 @@ def replica_of(
         archive="",
         feed_label="",
         is_loading=False,
+        is_fenced=False,
+        converts_to=0,
+        converted_from=0,
         quarantine=None,  # only the recovered region has the job that ends it
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )

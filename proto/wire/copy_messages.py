@@ -16,6 +16,7 @@ import msgspec
 
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.places import Child
+from proto.wire.region_messages import Repairs
 
 ROUNDS_SOURCE: Final = 0
 """The source under which a partition remembers the last round. It is the catalog's group, which feeds nobody."""
@@ -89,6 +90,7 @@ class CopyReport(msgspec.Struct, array_like=True, tag=55, gc=False, frozen=True)
         item_count: Its items; None while that is an estimate.
         tokens: The tokens that were asked for.
         token_cursor: Where to go on with the tokens.
+        repairs, forgotten_us: See `FeedState`.
     """
 
     id: int
@@ -103,3 +105,5 @@ class CopyReport(msgspec.Struct, array_like=True, tag=55, gc=False, frozen=True)
     item_count: int | None
     tokens: list[Token] = []
     token_cursor: TokenCursor = TokenCursor()
+    repairs: Repairs = Repairs()
+    forgotten_us: int | None = None

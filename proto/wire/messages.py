@@ -237,7 +237,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
     With CAUSE_REGION there is a version for each action, which is done if that is newer than the item's. Such
-    a write has no request id either. An expiry in a global table has a version too.
+    a write has no request id either. An expiry in a global table has a version too. The round of a replica's copy
+    has one for each action, which is done in any case.
     """
 
     id: int

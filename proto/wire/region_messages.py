@@ -12,6 +12,12 @@ Version: TypeAlias = tuple[int, int]
 the number of the region where it was made (`catalog.regions`). The higher one wins.
 """
 
+NO_VERSION: Final[Version] = (0, 0)
+"""A version that is older than every write."""
+
+Entry: TypeAlias = tuple[bytes, Version, bytes | None]
+"""An item's keyspace key, its version, and its body. A deletion has no body."""
+
 COPY_DONE: Final = b"\xff"
 """The value of `SentTo.copied` that keeps a node of the previous release from copying all items to a region."""
 
@@ -51,6 +57,7 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
             this region last heard of it.
         admitted: The regions whose items are taken at any age, in this epoch's first pass. An operator has said so.
         loss_accepted_ms: When an operator last let this region's unfilled partitions serve. Only a change counts.
+        inherited: The state with which a partition goes on that a key conversion has filled.
     """
 
     replica_id: int
@@ -61,6 +68,7 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     has_other_writers: bool = False
     admitted: list[str] = []
     loss_accepted_ms: int = 0
+    inherited: "Repairs | None" = None
 
     @property
     def sources(self) -> list[PeerRule]:
@@ -264,6 +272,7 @@ class AskVersions(msgspec.Struct, array_like=True, tag=22, gc=False, frozen=True
         items_max: Maximum number of items.
         is_listed: Report each item, not only the digest of all.
         keys: Report these keys instead, whether there is an item or not.
+        is_for_copy: Answer with `Versions.entries`, also behind a fence.
     """
 
     id: int
@@ -274,6 +283,7 @@ class AskVersions(msgspec.Struct, array_like=True, tag=22, gc=False, frozen=True
     is_listed: bool = False
     keys: list[bytes] = []
     timeout_ms: int = 0
+    is_for_copy: bool = False
 
 
 class ItemState(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -301,6 +311,7 @@ class Versions(msgspec.Struct, array_like=True, tag=52, gc=False, frozen=True):
         count: Items from the start up to there.
         digest: The exclusive or of each item's digest of key (without the table's number), version and body.
         listed: The items counted, or the keys that were asked for.
+        entries: For a copy: the items and tombstones in the range, or under the first `count` of the keys.
     """
 
     id: int
@@ -308,3 +319,4 @@ class Versions(msgspec.Struct, array_like=True, tag=52, gc=False, frozen=True):
     count: int
     digest: bytes
     listed: list[ItemState] = []
+    entries: list[Entry] = []

@@ -15,6 +15,7 @@ from catalog.global_tables.ended_replicas import (
     ends_later_replica,
     recorded_members,
 )
+from catalog.global_tables.key_secrets import agreed_secret, with_secret_joined
 from catalog.global_tables.legacy import can_join
 from catalog.global_tables.members import Event, Member, State, members_of
 from catalog.global_tables.membership import (
@@ -39,9 +40,9 @@ from router.operations.global_tables.replicas import set_targets
 from router.regions.shared_tables import region_call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, left_s, new_uuid, now_ms
-from runtime.cluster.catalog import RowWrite, WritePlan, insert
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.members import check_migrated, member_writes, record_writes
-from runtime.cluster.new_tables import creation
+from runtime.cluster.new_tables import creation, why_no_secrets
 
 
 async def exchange(request: ExchangeRequest, services: Services) -> ExchangeResponse:
@@ -123,6 +124,7 @@ async def without_replica(
         replication = first_replication(news, region)
         rules_version = namesake.rules_version + 1
         joined = replace(namesake, replication=replication, rules_version=rules_version)
+        joined = with_secret_joined(joined, agreed_secret(theirs), now_ms(call))
         return member_writes(catalog.view, namesake, joined, now_ms(call)), _answer_of(joined)
     else:
         event = Event.NAME_TAKEN
@@ -135,6 +137,8 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
     catalog, now = call.services.catalog, now_ms(call)
     replication = first_replication(replication_of(theirs), call.services.region)
     draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
+    if draft.key_schema.secret and (reason := why_no_secrets(catalog.view)):
+        raise CatalogUnavailable(f"{draft.name} has keyed digests: {reason}")
     await set_targets(targets_to_set(draft, None), call)
     counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
     table, rows = creation(draft, counter)

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from catalog.global_tables.key_secrets import why_keys_are_refused
+from catalog.global_tables.key_secrets import keyed_id, translates_from, why_keys_are_refused
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.watching import why_refused
 from catalog.migrations.m4_peers import UPGRADE_ADVICE
@@ -20,6 +20,7 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, MissingAuthenticationTokenError
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import table_range
+from datamodel.items.plain_keys import converted_key
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import (
@@ -142,8 +143,11 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         _check_members(entry.description.replication, request)
         prefix = table_range(entry.table_id)[0]
         newest: dict[bytes, _Versioned] = {}
+        table = entry.description
+        is_plain = translates_from(table, request.global_id)
         for each in request.versions:
-            key, version = prefix + each.key, (each.timestamp, each.region)
+            key = converted_key(table.key_schema.secret, each.key) if is_plain else each.key
+            key, version = prefix + key, (each.timestamp, each.region)
             if key in newest and newest[key][0] >= version:
                 continue
             if each.is_deleted:
@@ -367,7 +371,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             raise _Refused(_Status.PERMISSION_DENIED, str(error)) from error
         if entry is None:
             raise _Refused(_Status.NOT_FOUND, f"no table {name} serves items here")
-        _check_keys(entry.description, global_id)
+        table = entry.description
+        if isinstance(request, replication_pb2.ApplyRequest) and translates_from(table, global_id):
+            global_id = keyed_id(table)  # plain keys can be translated, but their ranges cannot
+        _check_keys(table, global_id)
         if entry.description.key_refusal:
             raise _Refused(_Status.UNAVAILABLE, entry.description.key_refusal)
         return entry

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from catalog.global_tables.key_secrets import without_secret
+from catalog.global_tables.key_secrets import without_secrets
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from catalog.stored_rows import row_item
 from datamodel.errors import AccessDeniedError, ValidationError
@@ -17,6 +17,7 @@ from router.operations.kms_keys import find_key
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
+from runtime.cluster.new_tables import why_no_secrets
 
 
 class _Region(RequestContext):
@@ -56,8 +57,9 @@ async def describe_table(
         except (AccessDeniedError, ValidationError) as error:
             return DescribeTableResponse(kms_key_refusal=error.message)
     table = await fetch_table(name, call, left_s(call))
+    takes_secrets = not why_no_secrets(services.catalog.view)
     if table is None:
-        return DescribeTableResponse(takes_secrets=True)
+        return DescribeTableResponse(takes_secrets=takes_secrets)
     sizes = await services.regional.size_of(table)
     targets = await fetch_table_targets(name, call)
     policy = await services.catalog.fetch(
@@ -65,8 +67,8 @@ async def describe_table(
     )
     return DescribeTableResponse(
         resource_policy="" if policy is None else policy.document,
-        description=msgspec.json.encode(row_item(without_secret(table))),
+        description=msgspec.json.encode(row_item(without_secrets(table))),
         item_count=sizes.item_count,
-        takes_secrets=True,
+        takes_secrets=takes_secrets,
         scalable_targets=[msgspec.json.encode(target) for target in targets],
     )

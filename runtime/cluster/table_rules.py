@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import msgspec
 
+from catalog.global_tables.key_secrets import inheritance_of
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.repairs import admitted_regions, epoch_of, horizon_us, loss_accepted_ms
 from catalog.regions import region_number
@@ -20,7 +21,7 @@ from proto.wire.feed_messages import (
     StreamRule,
     TableRules,
 )
-from proto.wire.region_messages import PeerRule, RegionRule, RepairRule
+from proto.wire.region_messages import PeerRule, RegionRule, RepairRule, Repairs
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(TableRules).decode
@@ -151,7 +152,14 @@ def repair_rule(table: TableDescription) -> RepairRule | None:
         any(each.state is State.FILLING for each in members.values()),
         admitted_regions(replication),
         loss_accepted_ms(replication),
+        _inherited(table),
     )
+
+
+def _inherited(table: TableDescription) -> Repairs | None:
+    if (old := inheritance_of(table)) is None:
+        return None
+    return Repairs(floor_us=old.fresh_us, is_filled=old.is_whole, awaits_items=old.awaits_items)
 
 
 def encode_rules(rules: TableRules) -> bytes:

@@ -95,6 +95,14 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return NO_FENCE if self.rules is None else self.rules.fence
 
     @property
+    def may_be_replaced(self) -> bool:
+        """Whether a copy may have taken the partition's place, so that its items tell other regions nothing."""
+        rules = self.rules
+        if rules is None or rules.fence == NO_FENCE:
+            return False
+        return rules.is_copied or (rules.is_closing and rules.replication is None)
+
+    @property
     def needs_undo(self) -> bool:
         """Whether the archive needs whole old items in the records."""
         return self.archived is not None and self.archived.needs_undo

@@ -49,6 +49,9 @@ def first_repairs(rule: RepairRule | None, now_us: int) -> Repairs:
 
 def under_rule(repairs: Repairs, old: RepairRule | None, new: RepairRule | None) -> Repairs:
     """Return the state under a newer rule; itself if that is no change."""
+    if old is None and new is not None and new.inherited is not None:
+        # A copy is only as fresh as its source, which may be a restored one.
+        repairs, old = new.inherited, new
     if repairs.is_filled and (old is None or new is None or old.replica_id != new.replica_id):
         repairs = replace(repairs, is_filled=False)  # the table may join another global table
     if repairs.awaits_items and (

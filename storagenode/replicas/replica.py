@@ -291,10 +291,9 @@ class Replica:
         if entry.transactions is not None:
             self._round.mutations += self.transactions.change(entry.transactions, index, timestamp)
         recorded = 0
-        has_versions = self.feed.is_global
-        if has_versions:
-            self._version = max(self._version, entry.version)
+        is_global = self.feed.is_global
         for outcome in entry.outcomes:
+            has_versions = is_global or outcome.versions  # the copy of a replica is not global yet
             for key, body, size in outcome.mutations:
                 assert start <= key < end, "an entry writes outside the partition"
                 if body is None:
@@ -303,6 +302,7 @@ class Replica:
                 elif not has_versions:
                     append((DATA + key, pack_record(body, size, timestamp, index)))
             if has_versions:
+                self._version = max(self._version, entry.version)
                 self._round.mutations += versioned_mutations(outcome, entry, index, self.tally)
             recorded += len(outcome.images) + len(outcome.changes)
             if outcome.expiries:

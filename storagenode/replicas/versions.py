@@ -14,7 +14,7 @@ so these two have a stored time. Only a log entry of `TIMED_VERSION` writes that
 
 import struct
 from collections.abc import Collection
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from zlib_ng.zlib_ng import crc32
 
@@ -23,13 +23,10 @@ from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp
 from proto.wire.feed_messages import CAUSE_REGION
-from proto.wire.region_messages import RegionRule, Version
+from proto.wire.region_messages import NO_VERSION, RegionRule, Version
 from storagenode.engines.engine import DATA, TOMBSTONES, Mutation, View
 from storagenode.replicas.log_entries import TIMED_VERSION, Entry, WriteOutcome
 from storagenode.replicas.tombstone_tally import TombstoneTally
-
-NO_VERSION: Final[Version] = (0, 0)
-"""A version that is older than every write."""
 
 Tombstone: TypeAlias = tuple[bytes, Version]
 """An item's key, and the version of its tombstone as it is stored."""

@@ -8,12 +8,16 @@ equals the source once the scan is over and the feeds are read to their ends.
 Rounds are numbered, and a partition takes no write of an earlier round than it has seen. A copier begins with a
 round to all partitions, under a higher number than any copier before it. From then on it is the only writer.
 
-If the source has plain keys and the target has a secret, each key is translated, and their orders differ.
+If the two sides have different secrets, each key is translated, and their orders differ.
+
+A replica of a global table is copied with its versions and tombstones, which decide about other regions' writes.
+Its feeds lack those, so they only say which keys to read again. The key of a tombstone cannot be translated from a
+digest. But such a source has only just joined, and has exchanged nothing: it is copied as a regional table is.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -31,6 +35,7 @@ from proto.wire.copy_messages import (
 )
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import CHECK, DELETE, PUT, Action
+from proto.wire.region_messages import Entry, Version
 
 log = logging.getLogger(__name__)
 
@@ -49,12 +54,21 @@ PARTITION_TOKENS_MAX: Final = 1_000
 """Bounds of a partition's share of those. Its leader reads them in one turn of its loop."""
 
 
+class CopyIsSpoilt(Exception):
+    """The target may have tombstones that the source has lost, which no round can take back."""
+
+
 @dataclass(slots=True)
 class _Round:
-    """What one round writes: the last action on each item, by its key in the source."""
+    """What one round writes: the last action on each item, by its key in the source.
 
-    target_key: Callable[[bytes], bytes]
+    Attributes:
+        versions: By the keys in the target. A deletion without one is older than every write.
+    """
+
+    target_key: Callable[[bytes, bytes], bytes]
     actions: dict[bytes, Action] = field(default_factory=dict)
+    versions: dict[bytes, Version] = field(default_factory=dict)
     size_bytes: int = 0
 
     @property
@@ -62,12 +76,21 @@ class _Round:
         return self.size_bytes >= ROUND_BYTES
 
     def put(self, key: bytes, body: bytes, size: int) -> None:
-        self.actions[key] = Action(PUT, self.target_key(key), body, size)
+        self.actions[key] = Action(PUT, self.target_key(key, body), body, size)
         self.size_bytes += len(body) + ACTION_BYTES
 
-    def delete(self, key: bytes) -> None:
-        self.actions[key] = Action(DELETE, self.target_key(key), b"{}")
+    def delete(self, key: bytes, old: bytes = b"") -> None:
+        self.actions[key] = Action(DELETE, self.target_key(key, old), b"{}")
         self.size_bytes += ACTION_BYTES
+
+    def take(self, entries: Iterable[Entry]) -> None:
+        for whole_key, version, body in entries:
+            key = whole_key[KEYSPACE_SIZE:]
+            if body is None:
+                self.delete(key)
+            else:
+                self.put(key, body, item_size(decode_item(body)))
+            self.versions[self.actions[key].key] = version
 
 
 class Copier:
@@ -85,7 +108,7 @@ class Copier:
         self.progress = self.stored = progress
         self.reports: Mapping[int, CopyReport] = {}
         self.translates = source.secret != target.secret
-        assert not (self.translates and source.secret), "only plain keys can be translated"
+        self._has_versions = source.is_replica and not source.secret
         self._source = source
         self._target = target
         self._writer = writer
@@ -108,13 +131,15 @@ class Copier:
         return round_batch(self._writer, self._rounds, self._timestamp)
 
     async def copy_round(self) -> None:
-        """Read and write one round."""
+        """Read and write one round. Raises `CopyIsSpoilt` if the copy must begin anew, in new partitions."""
         reports = await self._source.survey(self._question)
         self._timestamp = max(self._timestamp, *(each.timestamp for each in reports.values()))
         progress = followed(self.progress, reports)
         if progress is None:
             log.warning("a conversion has lost track of changes, and compares all items")
             progress = begun(reports, sweeps=True)
+        if progress.sweeps and self._has_versions:
+            raise CopyIsSpoilt
         if progress.sweeps and self.translates:
             await self._empty_target(progress, reports)
             return
@@ -125,15 +150,19 @@ class Copier:
             Action(CHECK, self._target_key(each.anchor[KEYSPACE_SIZE:]), each.token + each.digest)
             for report in reports.values()
             for each in report.tokens
+            if not (self.translates and self._source.secret)  # an anchor is only a key
         ]
-        await self._target.write([*taken.actions.values(), *tokens], self._next_batch())
+        versions = taken.versions if self._has_versions else None
+        await self._target.write([*taken.actions.values(), *tokens], self._next_batch(), versions)
         self._token_cursors = {group: each.token_cursor for group, each in reports.items()}
         self.progress, self.reports = progress, reports
 
-    def _target_key(self, key: bytes) -> bytes:
-        """Return the target's whole key for one of the source without its keyspace."""
+    def _target_key(self, key: bytes, body: bytes = b"") -> bytes:
+        """Return the target's whole key for one of the source without its keyspace. A digest needs the item."""
         target = self._target
-        return target.keyspace + (converted_key(target.secret, key) if self.translates else key)
+        if self.translates:
+            key = target.key_of(body) if self._source.secret else converted_key(target.secret, key)
+        return target.keyspace + key
 
     async def _empty_target(self, progress: Progress, reports: Mapping[int, CopyReport]) -> None:
         """Delete a page of the target's items, and begin the copy anew after the last.
@@ -163,6 +192,7 @@ class Copier:
     ) -> Progress:
         """Add the changes that the partitions have reported, as many as fit; those furthest behind first."""
         positions = dict(progress.positions)
+        changed: set[bytes] = set()
 
         def lag(group: int) -> int:
             return reports[group].position - positions[group]
@@ -177,10 +207,13 @@ class Copier:
                     continue  # the next report tells what has happened
                 for record in page.records:
                     key = record.key[KEYSPACE_SIZE:]
-                    if record.new is None:
-                        taken.delete(key)
-                    else:
+                    changed.add(key)
+                    if record.new is not None:
                         taken.put(key, record.new, item_size(decode_item(record.new)))
+                    elif record.old is not None:
+                        taken.delete(key, record.old)
+                    else:  # a filler, or the deletion of what was not there
+                        taken.size_bytes += ACTION_BYTES
                     self._timestamp = max(self._timestamp, record.timestamp)
                 positions[group] = page.position
                 if lag(group) > 0:
@@ -190,6 +223,11 @@ class Copier:
         for failure in await asyncio.gather(*readers, return_exceptions=True):
             if failure is not None:
                 raise failure
+        if self._has_versions:
+            # What is not found was deleted, and its tombstone is forgotten already.
+            for key in list(taken.actions):
+                taken.delete(key)
+            taken.take(await self._source.read_entries(changed))
         return replace(progress, positions=positions)
 
     async def _take_pages(self, taken: _Round, progress: Progress) -> Progress:
@@ -198,18 +236,26 @@ class Copier:
         for _ in range(ROUND_PAGES_MAX):
             if start is None:
                 break
-            items, end = await self._source.scan(start)
-            if progress.sweeps:
-                old_items, old_end = await self._target.scan(start)
-                end = min((each for each in (end, old_end) if each is not None), default=None)
-                for old in old_items:
-                    if end is None or old.key < end:
-                        # Probe: a copy sweeps the items that its target had before.
-                        taken.delete(old.key)
-            for item in items:
-                if end is None or item.key < end:
-                    taken.put(*item)
-            start = end
+            start = await self._take_page(taken, start, sweeps=progress.sweeps)
             if taken.is_full:
                 break
         return replace(progress, scan_from=start)
+
+    async def _take_page(self, taken: _Round, start: bytes, *, sweeps: bool) -> bytes | None:
+        """Add the page that begins at a key, and return the next page's key; None at the end."""
+        if self._has_versions:
+            entries, end = await self._source.scan_entries(start)
+            taken.take(entries)
+            return end
+        items, end = await self._source.scan(start)
+        if sweeps:
+            old_items, old_end = await self._target.scan(start)
+            end = min((each for each in (end, old_end) if each is not None), default=None)
+            for old in old_items:
+                if end is None or old.key < end:
+                    # Probe: a copy sweeps the items that its target had before.
+                    taken.delete(old.key)
+        for item in items:
+            if end is None or item.key < end:
+                taken.put(*item)
+        return end

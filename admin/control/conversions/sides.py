@@ -1,8 +1,11 @@
 """The requests of a copy to the partitions that one cluster has of a table: its source, or its target."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
 
 import msgspec
@@ -27,6 +30,7 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
+from proto.wire.region_messages import NO_VERSION, AskVersions, Entry, Version, Versions
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.groups import GroupRequest
@@ -78,6 +82,7 @@ class Side:
         self._table = table
         self.keyspace, self._end = table_range(table.table_id)
         self.secret = table.key_schema.secret
+        self.is_replica = table.replication is not None
         self._local_indexes = local_index_rules(table)
 
     async def refresh(self) -> None:
@@ -187,13 +192,64 @@ class Side:
         key = encode_key(self._table.table_id, self._table.key_schema, item)
         return ScannedItem(key[KEYSPACE_SIZE:], body, item_size(item))
 
+    def key_of(self, body: bytes) -> bytes:
+        """Return the key, without the keyspace, of an item or of its key attributes."""
+        return self._scanned(body).key
+
+    async def scan_entries(self, start: bytes) -> tuple[list[Entry], bytes | None]:
+        """As `scan`, but return items and tombstones with their versions, under whole keys."""
+        page = await self._ask_entries(self.keyspace + start, ())
+        return page.entries, None if page.upto == self._end else page.upto[KEYSPACE_SIZE:]
+
+    async def read_entries(self, keys: Iterable[bytes]) -> list[Entry]:
+        """Return the items and tombstones that are under these keys now. The result has whole keys."""
+        slots = asyncio.Semaphore(WRITES_AT_ONCE)
+        entries: list[Entry] = []
+
+        async def read(left: list[bytes]) -> None:
+            async with slots:
+                while left:
+                    page = await self._ask_entries(left[0], left[:PAGE_ITEMS])
+                    entries.extend(page.entries)
+                    del left[: page.count]
+
+        starts = [row.start for row in await self._rows()]
+        whole = sorted(self.keyspace + key for key in keys)
+        parts = (list(part) for _, part in groupby(whole, partial(bisect_right, starts)))
+        for failure in await asyncio.gather(*map(read, parts), return_exceptions=True):
+            if failure is not None:
+                raise failure
+        return entries
+
+    async def _ask_entries(self, first: bytes, keys: Sequence[bytes]) -> Versions:
+        """Ask the partition that has a key for a page from there on, or for those of some keys that it has."""
+        for pause_s in RETRY_S:
+            row = next(row for row in await self._rows() if row.owns(first))
+            owned = list(filter(row.owns, keys))
+            request = AskVersions(
+                0, row.group, first, row.end, PAGE_ITEMS, keys=owned, is_for_copy=True
+            )
+            answer = await self._cluster.client.request(request, TIMEOUT_S)
+            if not isinstance(answer, WrongPartition):
+                return self._expect(Versions, row.group, answer)
+            await asyncio.sleep(pause_s)
+            await self.refresh()
+        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
+
     # --- writing ---
 
-    async def write(self, actions: Sequence[Action], batch: FeedBatch) -> None:
-        """Write one round's actions, and return when all of them are done."""
+    async def write(
+        self,
+        actions: Sequence[Action],
+        batch: FeedBatch,
+        versions: Mapping[bytes, Version] | None = None,
+    ) -> None:
+        """Write one round's actions, and return when all of them are done. `versions` are by the actions' keys."""
         left = sorted(actions, key=lambda action: action.key)
         for pause_s in RETRY_S:
             writes = list(self._writes(await self._rows(), left, batch))
+            if versions is not None:
+                writes = [_with_versions(each, versions) for each in writes]
             failed = await self._send(writes, pause_s)
             if not failed:
                 return
@@ -249,6 +305,11 @@ class Side:
             size += len(action.key) + len(action.body)
         if taken:
             yield self._write(rows[at].group, taken, batch)
+
+
+def _with_versions(write: Write, versions: Mapping[bytes, Version]) -> Write:
+    own = [versions.get(action.key, NO_VERSION) for action in write.actions]
+    return msgspec.structs.replace(write, versions=own)
 
 
 def _is_slowed(answer: Answer) -> bool:

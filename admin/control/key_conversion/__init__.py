@@ -5,5 +5,6 @@ docs/decisions/0099 has the reasons, and `catalog.tables.key_conversions` the ro
 requests.py     the writes that begin a conversion, and those that give it up
 jobs.py         the job, which copies the table with `admin.control.conversions`
 commit.py       the write in which the copy takes the table's place
+regions.py      what the conversion of a global table's replica adds
 composition.py  puts them together
 """

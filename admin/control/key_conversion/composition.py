@@ -7,6 +7,7 @@ from admin.control.conversions.sides import Cluster
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
 from admin.control.key_conversion.jobs import KeyConversionJobs
+from admin.control.key_conversion.regions import ReplicaConversions
 from catalog.job_kinds import CONVERT_KEYS, JobKind
 
 
@@ -18,6 +19,9 @@ class KeyConversionFeature(Feature):
         own = Cluster(context.region, context.client, context.catalog)
         around = Surroundings(own, own, context.account_id, platform.now, platform.wall_clock)
         self._handler = saying_why(around, KeyConversionJobs(around).convert_keys)
+        self.reconcilers = (
+            ReplicaConversions(context.catalog, platform.wall_clock, platform.random_bytes),
+        )
 
     def handlers(self) -> Mapping[JobKind, Handler]:
         """Return the handler of the conversions."""

@@ -7,27 +7,36 @@
 
 Before `close` the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the table is
 deleted, or changes in a way that the copy cannot follow.
+
+A replica of a global table stays in `copy` until the copies of all regions are close behind (`regions`).
 """
 
 import logging
 from typing import Final
 
+from admin.control.conversions.copier import CopyIsSpoilt
 from admin.control.conversions.handover import Handover, Surroundings
+from admin.control.conversions.sides import Side
 from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
 from admin.control.key_conversion.commit import commit_writes
+from admin.control.key_conversion.regions import at_commit_point, ready_writes, why_not_ready
 from admin.control.key_conversion.requests import has_committed, undoing_writes
+from catalog.global_tables.key_secrets import unready_regions, wanted_secret
 from catalog.job_kinds import DELETE_TABLE, Step
 from catalog.rows import JobRow
 from catalog.strong_tables.conversions import why_unsettled, with_fence
 from catalog.tables.key_conversions import COPY_ID, hidden_name, why_copy_is_useless
 from catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import WriteConflict, insert, remove
+from runtime.cluster.catalog import RowWrite, WriteConflict, insert, remove
 
 log = logging.getLogger(__name__)
 
 COPYING_MAX: Final = 4
 """Tables that are copied at a time. Each keeps a slot of the job runner, and needs room for its copy."""
+FOLLOW_S: Final = 10.0
+"""Interval at which a copy catches up while it waits for other regions. They may copy other tables first, so it
+holds no slot in between."""
 
 
 class KeyConversionJobs:
@@ -37,6 +46,7 @@ class KeyConversionJobs:
         """Create the handler. Both clusters of `around` are the admin's own."""
         self._around = around
         self._catalog = around.regional.catalog
+        self._follows_at: dict[int, float] = {}
         self._copying = 0
 
     async def convert_keys(self, job: JobRow) -> JobRow | None:
@@ -45,10 +55,7 @@ class KeyConversionJobs:
             return await self._close(job)
         table, copy = await self._fetch_rows(job)
         if reason := _why_given_up(job, table, copy):
-            await self._catalog.write(undoing_writes(job, table, copy, self._around.now_ms()))
-            log.warning(
-                "a table keeps its plain keys", extra={"table": job.table_name, "reason": reason}
-            )
+            await self._undo(job, table, copy, reason)
             return None
         assert table is not None, "the job would be given up"
         assert copy is not None, "the job would be given up"
@@ -58,13 +65,40 @@ class KeyConversionJobs:
             return await self._around.advance(job, Step.COPY, lifted)
         if not copy.is_opened:
             raise Waits("the partitions of its copy are being opened")
+        follows_at = self._follows_at.pop(table.table_id, 0.0)
+        if (unready := unready_regions(table)) and self._around.now() < follows_at:
+            self._follows_at[table.table_id] = follows_at
+            raise Waits(f"{', '.join(unready)} has not copied its replica yet")
         if self._copying >= COPYING_MAX:
             raise Waits("other tables are being converted")
         self._copying += 1
         try:
             return await self._hand_over(job, table, copy)
+        except CopyIsSpoilt:
+            # Probe: the copy of a replica is thrown away.
+            if (
+                (stored := await self._catalog.fetch(JobRow, job.job_id))
+                and stored.args[COPY_ID] == copy.table_id
+                and not has_committed(stored)
+            ):
+                await self._undo(stored, *await self._fetch_rows(stored), "its copy has lost track")
+            return None
         finally:
             self._copying -= 1
+
+    async def _undo(
+        self,
+        job: JobRow,
+        table: TableDescription | None,
+        copy: TableDescription | None,
+        reason: str,
+    ) -> None:
+        """Give the conversion up. A replica begins another one."""
+        await self._catalog.write(undoing_writes(job, table, copy, self._around.now_ms()))
+        self._follows_at.pop(job.table_id, None)
+        log.warning(
+            "a table keeps its plain keys", extra={"table": job.table_name, "reason": reason}
+        )
 
     async def _fetch_rows(
         self, job: JobRow
@@ -77,6 +111,8 @@ class KeyConversionJobs:
         self, job: JobRow, table: TableDescription, copy: TableDescription
     ) -> JobRow:
         handover = Handover(self._around, job, table, copy, lambda: self._why_wait(job))
+        if unready_regions(table):
+            return await self._follow(handover)
         # Transactions can have tables with keys of both forms, so no other table needs to share the fence.
         await handover.run(Together(tuple))
         while True:
@@ -86,6 +122,12 @@ class KeyConversionJobs:
             if why_unsettled(fenced):
                 return handover.job
             now_ms = self._around.now_ms()
+            jobs: list[RowWrite] = []
+            if fenced.replication is not None:
+                if unready_regions(fenced):
+                    return handover.job
+                reports = await Side(self._around.regional, fenced).survey()
+                fenced, jobs = at_commit_point(fenced, filled, reports.values(), now_ms)
             writes = await commit_writes(
                 self._catalog,
                 fenced,
@@ -97,10 +139,27 @@ class KeyConversionJobs:
             old_name = hidden_name(job.table_name, job.table_id)
             writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
             try:
-                return await self._around.advance(handover.job, Step.CLOSE, writes)
+                return await self._around.advance(handover.job, Step.CLOSE, [*writes, *jobs])
             except WriteConflict as error:
                 if 0 in error.failed:
                     raise  # else only another row has changed, by a tag for instance
+
+    async def _follow(self, handover: Handover) -> JobRow:
+        """Bring a replica's copy close behind, and tell the other regions when that is so for the first time."""
+        await handover.follow()
+        job = handover.job
+        table, copy = await self._fetch_rows(job)
+        if table is None or table.replication is None or _why_given_up(job, table, copy):
+            return job
+        if table.replication.region in unready_regions(table):
+            reports = await Side(self._around.regional, table).survey()
+            if reason := why_not_ready(table, reports.values()):
+                raise Waits(reason)
+            job = await self._around.advance(
+                job, Step.COPY, ready_writes(table, self._around.now_ms())
+            )
+        self._follows_at[table.table_id] = self._around.now() + FOLLOW_S
+        return job
 
     def _why_wait(self, job: JobRow) -> str:
         """Return which change of the table the fence waits for. Raises `NotYet` if the job is to be undone."""
@@ -129,4 +188,6 @@ def _why_given_up(
         return "it was deleted"
     if copy is None or copy.status == "DELETING" or table.converts_to != copy.table_id:
         return "its copy is gone"
+    if table.replication is not None and wanted_secret(table) != copy.key_schema.secret:
+        return "its regions have agreed on other keys"
     return why_copy_is_useless(table, copy)

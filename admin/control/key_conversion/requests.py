@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from admin.control.conversions.handover import partition_counts
 from admin.control.tables.partitions import placing_args
+from catalog.global_tables.key_secrets import is_changing_keys, why_no_proposal
 from catalog.job_kinds import CONVERT_KEYS, CREATE_TABLE, DELETE_TABLE, Step
 from catalog.jobs import rules_job
 from catalog.rows import JobRow, SettingRow
@@ -32,12 +33,17 @@ def why_not_convertible(view: CatalogView, table: TableDescription) -> str:
         return "it belongs to the service"
     if table.key_schema.secret:
         return "it has no plain keys"
-    if table.converts_to:
+    if is_changing_keys(table):
         return "its keys are being converted already"
-    if table.strong is not None or table.replication is not None:
-        return "it has replicas in other regions"
-    if table.status != "ACTIVE":
-        return f"it is {table.status}"
+    if table.strong is not None:
+        return "it is a strong table: make it regional, convert it, and make it strong again"
+    if table.for_clients.status != "ACTIVE":
+        return f"it is {table.for_clients.status}"
+    return why_no_proposal(table) or why_no_copy(view, table)
+
+
+def why_no_copy(view: CatalogView, table: TableDescription) -> str:
+    """Return why a table that serves cannot be copied now, whoever asks for it; empty if it can."""
     if table.quarantine is not None:
         return "it is in quarantine"
     if table.key_refusal:

@@ -26,8 +26,8 @@ from typing import Any, Final, Protocol
 from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from admin.control.regions.survey import ReplicaSurvey
-from catalog.regions import region_number
 from catalog.global_tables.key_secrets import keyed_id
+from catalog.regions import region_number
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import table_range

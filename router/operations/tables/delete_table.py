@@ -5,7 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from catalog.backups.rows import STUCK_MS
-from catalog.global_tables.replica_updates import is_protected
+from catalog.global_tables.key_secrets import must_convert_first
+from catalog.global_tables.replica_updates import is_protected, keys_in_conversion
 from catalog.job_kinds import DELETE_TABLE
 from catalog.strong_tables.refusals import check_can_delete_replica, check_is_not_converting
 from catalog.strong_tables.set_back import is_before_commit_point
@@ -40,6 +41,8 @@ async def handle(request: DeleteTableInput, call: Call) -> Mapping[str, Any]:
             if not is_stuck:
                 check_can_delete(table)
             check_can_delete_replica(table)
+        if must_convert_first(table) and not table.key_refusal:
+            raise keys_in_conversion(table.name)
         if table.deletion_protection and table.replication is not None:
             raise is_protected(table.name, call.services.region)
         if table.deletion_protection:

@@ -283,6 +283,11 @@ class Evaluator:
             return LATE_ROUND
         items = [action for action in request.actions if action.kind != CHECK]
         effect = self._evaluate_load(items, request.local_indexes) if items else Effect()
+        if request.versions and isinstance(effect, Effect):
+            pairs = zip(request.actions, request.versions, strict=True)
+            effect.versions = [
+                (each.key, *version) for each, version in pairs if each.kind != CHECK
+            ]
         tokens: list[TransactionChange] = [
             Remembered(action.body[:TOKEN_SIZE], action.body[TOKEN_SIZE:], action.key)
             for action in request.actions

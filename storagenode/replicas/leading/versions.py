@@ -160,7 +160,7 @@ class LeaderVersions(EntryPart):
             effect = evaluate(actions, read, recorder=recorder, indexing=indexing, is_decided=True)
         if isinstance(effect, Effect):
             effect.versions = versions
-            record_unchanged(effect, self._owner.feed.archived)
+            record_unchanged(effect, self._owner.feed)
             if any(each is not NO_FAILURE for each in reasons):
                 effect.reasons = reasons
         return effect, rests_on
@@ -183,10 +183,10 @@ class LeaderVersions(EntryPart):
         """Remember the versions that a write from elsewhere brings; forget those that a write of ours replaces."""
         del stored
         if effect.versions:
-            # A partition gets a rule for repairs only when all nodes of its region read that version.
+            # A partition gets a rule for repairs, or is copied into, only when all nodes read that version.
             if (
                 draft.version < TIMED_VERSION
-                and self._owner.feed.repair_rule is not None
+                and (self._owner.feed.repair_rule is not None or request.batch is not None)
                 and any(action.kind == DELETE for action in request.actions)
             ):
                 draft.version = TIMED_VERSION

@@ -219,7 +219,7 @@ class Writes:
     def _refuses(self, link: Link, request: Write, kind: WriteKind) -> bool:
         """Answer a new write that the partition cannot take now. False if it can."""
         draft, step = self._draft, request.step
-        if request.versions:
+        if request.versions and request.batch is None:  # a copy takes what its source has taken
             draft.has_parts = True
             if self._versions.refuses(link, request, self._context.wall_micros()):
                 return True

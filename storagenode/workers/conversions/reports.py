@@ -101,4 +101,6 @@ class CopyReports:
             None if replica.is_estimated else replica.item_count,
             tokens,
             cursor,
+            feed.repairs,
+            feed.forgotten_us,
         )

@@ -8,11 +8,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from hashlib import blake2b
 from heapq import merge
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, part_start
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
-from proto.wire.region_messages import Version
+from proto.wire.region_messages import Entry
 from storagenode.engines.engine import DATA, TOMBSTONES, Cursor, View, data_range, tombstone_range
 from storagenode.replicas.versions import tombstone_version
 
@@ -20,9 +20,6 @@ PAGE_ENTRIES: Final = 500
 PAGE_BYTES: Final = 512 << 10
 """A page ends with the entry that reaches either limit. It takes a few milliseconds."""
 DIGEST_SIZE: Final = 8
-
-Entry: TypeAlias = tuple[bytes, Version, bytes | None]
-"""An item's keyspace key, its version, and its body. A deletion has no body."""
 
 _PAUSE, _ITEM, _DELETION = range(3)  # in their order under one key
 _pack_head: Final = struct.Struct(">HQH").pack

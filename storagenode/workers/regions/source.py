@@ -11,7 +11,7 @@ from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
 from proto.wire.link import Link
 from proto.wire.messages import Answer, Refused, WrongPartition
-from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage, RepairRule, Repairs
+from proto.wire.region_messages import NOT_WHOLE, AskRepair, Entry, RepairPage, RepairRule, Repairs
 from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import View
 from storagenode.replicas.failures import RequestFailures
@@ -20,7 +20,6 @@ from storagenode.replicas.replica import Replica
 from storagenode.workers.regions.entries import (
     PAGE_BYTES,
     PAGE_ENTRIES,
-    Entry,
     digest_of,
     read_page,
 )
@@ -66,6 +65,8 @@ class RepairSource:
         rule, repairs = replica.feed.repair_rule, replica.feed.repairs
         if rule is None:
             return Refused(request.id, NOT_SERVED, _UNKNOWN)
+        if replica.feed.may_be_replaced:
+            return Refused(request.id, NOT_SERVED, "the source's keys are being converted")
         if reason := why_not_served(pull, rule, repairs):
             return Refused(request.id, NOT_SERVED, reason)
         response = PullResponse(fresh_us=repairs.fresh_us(rule))

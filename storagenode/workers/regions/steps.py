@@ -25,7 +25,7 @@ from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailable, Write, Written
-from proto.wire.region_messages import OLD_ITEMS, TOO_OLD, PeerRule, RepairRule, Repairs
+from proto.wire.region_messages import OLD_ITEMS, TOO_OLD, Entry, PeerRule, RepairRule, Repairs
 from runtime.cluster.copies import APART_REASON
 from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import View
@@ -38,7 +38,6 @@ from storagenode.workers.local_link import LocalLink
 from storagenode.workers.regions.entries import (
     PAGE_BYTES,
     PAGE_ENTRIES,
-    Entry,
     digest_of,
     read_page,
 )

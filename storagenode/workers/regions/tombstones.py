@@ -45,6 +45,8 @@ def default_bytes_max(disk_bytes: int) -> int:
 
 def forgettable_us(feed: FeedState) -> int:
     """Return the time up to which a partition's tombstones may go. A regional table needs none of them."""
+    if feed.rules is not None and feed.rules.is_loading:
+        return 0  # the copy of a replica gets them before it gets its rule for regions
     return horizon_of(feed) if feed.is_global else _ALL
 
 

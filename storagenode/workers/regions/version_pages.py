@@ -1,4 +1,4 @@
-"""Lists the versions of a partition's items, for a comparison with another region's (`AskVersions`)."""
+"""Lists the versions of a partition's items, for a comparison with another region's, or for a copy."""
 
 from collections.abc import Callable
 from hashlib import blake2b
@@ -9,13 +9,13 @@ from datamodel.items.key_encoding import KEYSPACE_SIZE
 from datamodel.items.stored_items import open_record
 from proto.wire.link import Link
 from proto.wire.messages import WrongPartition
-from proto.wire.region_messages import AskVersions, ItemState, Version, Versions
+from proto.wire.region_messages import AskVersions, Entry, ItemState, Version, Versions
 from storagenode.engines.engine import DATA, Engine
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.versions import stored_version
-from storagenode.workers.regions.entries import read_page
+from storagenode.workers.regions.entries import PAGE_BYTES, read_page
 
 ITEMS_MAX: Final = 500
 """Maximum keys that one request looks up."""
@@ -46,14 +46,18 @@ class VersionPages:
         if not (leads and replica.status.is_leading):
             link.send(replica.status.refusal(request.id))
             return
-        if not all(replica.start <= key < replica.end for key in request.keys or [request.start]):
+        is_inside = all(replica.start <= k < replica.end for k in request.keys or [request.start])
+        if not is_inside or (replica.feed.may_be_replaced and not request.is_for_copy):
             link.send(WrongPartition(request.id, request.group))
             return
         self._flush()
         try:
-            answer = (
-                self._states(replica, request) if request.keys else self._page(replica, request)
-            )
+            if request.is_for_copy:
+                answer = self._entries(replica, request)
+            elif request.keys:
+                answer = self._states(replica, request)
+            else:
+                answer = self._page(replica, request)
         except UNREADABLE as error:
             if isinstance(error, DAMAGE):
                 replica.fail(error)
@@ -74,6 +78,21 @@ class VersionPages:
                 if request.is_listed:
                     listed.append(ItemState(key, version, _content(body)))
         return Versions(request.id, page.upto, count, digest.to_bytes(DIGEST_SIZE, "big"), listed)
+
+    def _entries(self, replica: Replica, request: AskVersions) -> Versions:
+        region = region_of(replica.feed)
+        if not request.keys:
+            page = read_page(self._engine, request.start, replica.end, region, request.items_max)
+            return Versions(request.id, page.upto, 0, b"", entries=page.entries)
+        entries: list[Entry] = []
+        count = size_bytes = 0
+        for key in request.keys[:ITEMS_MAX]:
+            page = read_page(self._engine, key, key + b"\0", region, 1)
+            entries += page.entries
+            count, size_bytes = count + 1, size_bytes + page.size_bytes
+            if size_bytes >= PAGE_BYTES:
+                break
+        return Versions(request.id, b"", count, b"", entries=entries)
 
     def _states(self, replica: Replica, request: AskVersions) -> Versions:
         region = region_of(replica.feed)

@@ -1,0 +1,119 @@
+"""The part of a key conversion that concerns a table's other regions.
+
+Each region converts its own replica, when the shared settings of `catalog.global_tables.key_secrets` ask for it.
+"""
+
+import logging
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+from uuid import UUID
+
+from admin.control.key_conversion.requests import starting_writes, why_no_copy
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
+from catalog.global_tables.key_secrets import (
+    Inheritance,
+    committed_replica,
+    wanted_secret,
+    with_copy_ready,
+)
+from catalog.global_tables.membership import replication_of
+from catalog.global_tables.repairs import horizon_us
+from catalog.jobs import replication_job, sharing_job
+from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.tables.table_descriptions import TableDescription
+from proto.wire.copy_messages import CopyReport
+from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 3.0
+"""Seconds between two attempts to begin a conversion that must wait, as for the end of an upgrade."""
+_UUID_BYTES: Final = 16
+
+
+class ReplicaConversions(Reconciler):
+    """The reconciler that begins the conversion of each replica whose keys are not the agreed ones."""
+
+    name = "replica_keys"
+
+    def __init__(
+        self,
+        catalog: CatalogClient,
+        wall_clock: Callable[[], float],
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        self.schedule = Schedule(INTERVAL_S, settle_s=0.0)
+        self._catalog, self._wall_clock, self._random_bytes = catalog, wall_clock, random_bytes
+
+        def handle(_old: TableDescription | None, new: TableDescription | None) -> None:
+            if new is not None and _is_due(new):
+                self.schedule.wake()
+
+        catalog.watch(TableDescription, handle)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether a replica lacks its job."""
+        return any(map(_is_due, self._catalog.view.tables.values()))
+
+    async def reconcile(self) -> None:
+        """Begin the conversions that can begin."""
+        view = self._catalog.view
+        for table in [each for each in view.tables.values() if _is_due(each)]:
+            secret = wanted_secret(table)
+            if secret is None or why_no_copy(view, table):
+                continue
+            counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
+            uuid = str(UUID(bytes=self._random_bytes(_UUID_BYTES), version=4))
+            now_ms = int(self._wall_clock() * 1000)
+            with suppress(WriteConflict):
+                await self._catalog.write(
+                    starting_writes(view, table, counter, uuid=uuid, secret=secret, now_ms=now_ms)
+                )
+                log.info("a replica's keys are being converted", extra={"table": table.name})
+
+
+def _is_due(table: TableDescription) -> bool:
+    return table.serves_items and not table.converts_to and wanted_secret(table) is not None
+
+
+def why_not_ready(table: TableDescription, reports: Collection[CopyReport]) -> str:
+    """Return what a replica's old partitions must do before any region commits; empty if nothing."""
+    if table.awaits_copy or any(each.repairs.awaits_items for each in reports):
+        return "it is being filled from other regions"
+    # The copy knows of forgotten deletions only by the horizon, and 0.x forgot them without one.
+    horizon = horizon_us(replication_of(table))
+    if any((1 if each.forgotten_us is None else each.forgotten_us) > horizon for each in reports):
+        return "the horizon does not cover its forgotten deletions yet"
+    return ""
+
+
+def ready_writes(table: TableDescription, now_ms: int) -> list[RowWrite]:
+    """Return the writes that tell the other regions that this one's copy is close behind."""
+    ready = replace(with_copy_ready(table, now_ms), version=table.version + 1)
+    return [update(ready), insert(sharing_job(ready, now_ms))]
+
+
+def at_commit_point(
+    table: TableDescription, copy: TableDescription, reports: Collection[CopyReport], now_ms: int
+) -> tuple[TableDescription, list[RowWrite]]:
+    """Return the row whose settings the copy takes, and the jobs that tell the other regions.
+
+    Args:
+        table: The fenced replica as it is stored.
+        copy: Its copy.
+        reports: Of its partitions, behind the fence.
+        now_ms: Wall clock.
+    """
+    repairs = [each.repairs for each in reports]
+    inheritance = Inheritance(
+        min(each.complete_us or each.floor_us or table.created_ms * 1000 for each in repairs),
+        all(each.is_whole for each in repairs),
+        any(each.awaits_items for each in repairs),
+    )
+    committed = committed_replica(table, copy, inheritance, now_ms)
+    moved = replace(table, table_id=copy.table_id)
+    return committed, [insert(replication_job(moved, now_ms)), insert(sharing_job(moved, now_ms))]
