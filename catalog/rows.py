@@ -428,6 +428,8 @@ def _stream_attributes(row: StreamRow) -> Item:
         item["format"] = number(3)  # its shards are in another cluster
         item["stretch_label"] = text(row.stretch_label)
         item["stretch_table_id"] = number(row.stretch_table_id)
+    if row.key_schema.secret:
+        item["format"] = number(4)
     if row.successor:
         item["successor"] = text(row.successor)
     return item

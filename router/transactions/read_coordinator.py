@@ -178,7 +178,11 @@ class ReadTransaction:
             )
 
     def _looked_up(self, known: TableEntry, found: TableEntry | DynamoDBError) -> None:
-        if isinstance(found, TableEntry) and found.is_same_table(known):
+        if (
+            isinstance(found, TableEntry)
+            and found.is_same_table(known)
+            and found.schema == known.schema
+        ):
             self._keys = [
                 (found, with_table_id(key, found.table_id))
                 if entry.name == found.name

@@ -20,7 +20,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from datamodel.items.items import Item, encode_item, item_size
-from datamodel.items.key_encoding import KeySchema, encode_key
+from datamodel.items.key_encoding import encode_key
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import PROTOCOL_VERSION, PUT, Action, Hello, Write, Written
 from proto.wire.region_messages import Version
@@ -35,7 +35,6 @@ from tests.cluster.harness import http_get
 from tests.cluster.regions import ONE_NODE, Region
 from tests.cluster.workload import WireClient
 
-SCHEMA = KeySchema("pk", "S")
 FLAGS = (*ONE_NODE, *UNDIVIDED, "--region-copy-rate", "0", "--region-repair-interval", "0")
 WAIT_S = 1800
 BATCH_ITEMS = 2000
@@ -67,7 +66,7 @@ async def plant(region: Region, items: Iterable[Item], version: Version | None =
         while batch := list(islice(left, BATCH_ITEMS)):
             groups = defaultdict(list)
             for item in batch:
-                key = encode_key(table_id, SCHEMA, item)
+                key = encode_key(table_id, catalog.view.tables[TABLE].key_schema, item)
                 action = Action(PUT, key, encode_item(item), item_size(item))
                 groups[partitions.find(key).group].append(action)
             for group, actions in groups.items():

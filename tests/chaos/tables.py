@@ -3,12 +3,12 @@
 import contextlib
 import itertools
 import time
-from collections.abc import Callable, Sequence
+from collections import ChainMap
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
-from datamodel.items.global_indexes import index_prefix
 from datamodel.items.items import Item
-from datamodel.items.key_encoding import KeySchema, encode_key, partition_bounds
 from tests.chaos.index_checks import Index
 from tests.chaos.stream_checks import EXPIRY
 from tests.cluster.fault_table import create_table
@@ -18,7 +18,6 @@ from tests.support.keyed_tables import settled
 
 PARTITIONS = 3
 PLAIN_PARTITIONS = 2
-SCHEMA = KeySchema("pk", "S")
 
 
 INDEXES = (
@@ -64,46 +63,66 @@ def index_members() -> list[dict[str, Any]]:
     return shown
 
 
-def first_in_each(bounds: Sequence[bytes], key_of: Callable[[int], bytes]) -> list[int]:
-    """For each range between ascending bounds the first number whose key lies in it."""
+Locate = Callable[[Item, str], int]
+"""Returns in which of the `PARTITIONS` an item lies, in the table or in the index with this name."""
+
+
+def segment_of(client: WireClient, table: str, key: Item, index: str) -> int:
+    """See `Locate`. A Scan refuses a start key of another segment, and new partitions have the segments' bounds."""
+    members = {
+        "TableName": table,
+        "TotalSegments": PARTITIONS,
+        "ExclusiveStartKey": key,
+        "Limit": 1,
+    }
+    for segment in range(PARTITIONS):
+        try:
+            client.call(
+                "Scan", Segment=segment, **members, **({"IndexName": index} if index else {})
+            )
+        except Answer as answer:
+            if "correct Segment" not in str(answer):
+                raise
+        else:
+            return segment
+    raise AssertionError(f"no segment has {key}")
+
+
+def first_in_each(partitions: int, place_of: Callable[[int], int]) -> list[int]:
+    """For each partition in key order the first number that lies in it."""
     found: dict[int, int] = {}
     for number in itertools.count():
-        if len(found) == len(bounds) - 1:
+        if len(found) == partitions:
             break
-        place = sum(key_of(number) >= bound for bound in bounds) - 1
-        found.setdefault(place, number)
-    return [found[place] for place in range(len(bounds) - 1)]
+        found.setdefault(place_of(number), number)
+    return [found[place] for place in range(partitions)]
 
 
-def keys_in_each(table_id: int, partitions: int, prefix: str = "probe-") -> list[str]:
+def keys_in_each(locate: Locate, prefix: str = "probe-") -> list[str]:
     """For each partition in key order the first of the keys probe-0, probe-1, ... that lies in it."""
-
-    def key_of(number: int) -> bytes:
-        return encode_key(table_id, SCHEMA, {"pk": {"S": f"{prefix}{number}"}})
-
-    numbers = first_in_each(partition_bounds(table_id, partitions), key_of)
+    numbers = first_in_each(PARTITIONS, lambda n: locate({"pk": {"S": f"{prefix}{n}"}}, ""))
     return [f"{prefix}{number}" for number in numbers]
 
 
-def markers(table_id: int, partitions: int) -> list[Item]:
-    """Items for every way from a partition of the table to a partition of each index, all in as many partitions."""
-    targets = []
-    for number, index in enumerate(INDEXES, 1):
+def markers(locate: Locate) -> list[Item]:
+    """Items for every way from a partition of the table to a partition of each index."""
+
+    def values_in_each(index: Index) -> list[Item]:
         name, kind = index.keys[0]
 
-        def value_of(n: int, kind: str = kind) -> dict[str, str]:
+        def value_of(n: int) -> Item:
             # Nobody else has them.
-            return {kind: f"marker-{n}" if kind == "S" else str(-1_000_000_000 - n)}
+            return {name: {kind: f"marker-{n}" if kind == "S" else str(-1_000_000_000 - n)}}
 
-        def key_of(n: int, number: int = number, value_of: Any = value_of) -> bytes:
-            return index_prefix(table_id, number, [value_of(n)], secret=b"")
+        found = first_in_each(
+            PARTITIONS, lambda n: locate({"pk": {"S": "any"}} | value_of(n), index.name)
+        )
+        return [value_of(n) for n in found]
 
-        found = first_in_each(partition_bounds(table_id, partitions, number), key_of)
-        targets.append([(name, value_of(n)) for n in found])
     return [
-        {"pk": {"S": key}, **dict(values)}
-        for place, values in enumerate(zip(*targets, strict=True))
-        for key in keys_in_each(table_id, partitions, f"marker-{place}-")
+        {"pk": {"S": key}, **ChainMap(*values)}
+        for place, values in enumerate(zip(*map(values_in_each, INDEXES), strict=True))
+        for key in keys_in_each(locate, f"marker-{place}-")
     ]
 
 
@@ -137,15 +156,14 @@ class ChaosTable:
         client = WireClient(self._cluster.http)
         enabled = {"Enabled": True, "AttributeName": EXPIRY}
         client.call("UpdateTimeToLive", TableName=self.name, TimeToLiveSpecification=enabled)
+        locate = partial(segment_of, client, self.name)
+        keys, self.markers = keys_in_each(locate), markers(locate)
         client.close()
         table = next(t for t in self._cluster.status()["tables"] if t["name"] == self.name)
-        table_id = int(table["table_id"])
-        keys = keys_in_each(table_id, PARTITIONS)
         groups = [  # in key order
             int(part["group"]) for part in table["partitions"] if not part["index_number"]
         ]
         self._keys = dict(zip(groups, keys, strict=True))
-        self.markers = markers(table_id, PARTITIONS)
         self.wait_writable(30)
         return self
 

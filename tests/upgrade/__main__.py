@@ -12,6 +12,7 @@ from pathlib import Path
 
 from runtime.settings.flags import whole_number
 from tests.cluster.harness import scrub
+from tests.cluster.table_secrets import stored_schema
 from tests.upgrade.load import Customer, check, create_table, create_tables, numbers
 from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
@@ -28,7 +29,7 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: b
     steps = [(cluster.replace, name, "replaced") for name in names]
     if goes_back:
         steps += [(cluster.go_back, name, "back") for name in reversed(names)]
-    key = numbers(pk=1, sk=1)
+    key, tables = numbers(pk=1, sk=1), []
     stopping = threading.Event()
     customers = [Customer(cluster, number, stopping) for number in range(clients)]
     for customer in customers:
@@ -37,9 +38,13 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: b
         serve(customers, rounds, "all processes old")
         for exchange, name, state in steps:
             exchange(name)
-            # The control plane must work in every mix of releases too.
-            create_table(client, f"{name}-{state}")
-            client.put_item(TableName=f"{name}-{state}", Item=key)
+            # The control plane must work in every mix of releases too. But a table that today's router makes
+            # after the upgrade would close the way back.
+            if not goes_back or name != names[-1]:
+                tables.append(table := f"{name}-{state}")
+                create_table(client, table)
+                client.put_item(TableName=table, Item=key)
+                assert name == names[-1] or not stored_schema(cluster, table).secret, table
             serve(customers, rounds, f"{name} {state}")
     finally:
         stopping.set()
@@ -48,7 +53,7 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: b
     raise_failure(customers)
     for line in check(cluster, customers):
         print(line, flush=True)
-    for table in (f"{name}-{state}" for _, name, state in steps):
+    for table in tables:
         assert client.scan(TableName=table, ConsistentRead=True)["Items"] == [key], table
     status, output = scrub(cluster)
     assert status == 0, output

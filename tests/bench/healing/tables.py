@@ -22,6 +22,7 @@ from proto.wire.releases import RELEASE
 from tests.bench.healing.nodes import ANSWER_S, POLL_S, Nodes
 from tests.bench.sizes.clients import BATCH_ITEMS, BATCHES_IN_FLIGHT, BatchWriter, Client, Items
 from tests.cluster.fault_table import create_table
+from tests.cluster.table_secrets import stored_schema
 
 
 class Table:
@@ -37,7 +38,7 @@ class Table:
         self.written_bytes = 0
         create_table(nodes.cluster, partitions, name)
         (table,) = (each for each in nodes.cluster.status()["tables"] if each["name"] == name)
-        self._id = int(table["table_id"])
+        self._id, self._schema = int(table["table_id"]), stored_schema(nodes.cluster, name)
 
     @property
     def size_bytes(self) -> int:
@@ -126,7 +127,7 @@ class Table:
         def check_node(name: str) -> None:
             address, lacking = self.nodes.cluster.process(name)["address"], dict(self.versions)
             for partition in partitions:
-                for item in _items_of(address, partition):
+                for item in _items_of(address, partition, self._schema):
                     number = int(item["pk"]["S"][1:])
                     assert number in lacking, f"{name} has item {number} in surplus"
                     text = self.items.text(number, lacking.pop(number))
@@ -137,7 +138,9 @@ class Table:
             list(threads.map(check_node, self.nodes.names))
 
 
-def _items_of(address: str, partition: control_pb2.Partition) -> Iterator[dict[str, Any]]:
+def _items_of(
+    address: str, partition: control_pb2.Partition, schema: KeySchema
+) -> Iterator[dict[str, Any]]:
     """Read one node's replica with eventually consistent reads. A router would choose the node itself."""
     host, _, port = address.rpartition(":")
     start, frames = partition.start, FrameReader()
@@ -160,9 +163,9 @@ def _items_of(address: str, partition: control_pb2.Partition) -> Iterator[dict[s
             if page.last is None:
                 return
             last = msgspec.json.decode(page.last)
-            key = encode_key(partition.table_id, KeySchema("pk", "S"), last)
+            key = encode_key(partition.table_id, schema, last)
             if index := index_of_key(partition.start):
                 key = index_entry_key(
-                    partition.table_id, index, [("pk", "S")], (), last, key, secret=b""
+                    partition.table_id, index, [("pk", "S")], (), last, key, secret=schema.secret
                 )
             start = key + b"\0"

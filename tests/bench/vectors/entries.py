@@ -52,7 +52,9 @@ class _Writer:
         for name, vector in enumerate(vectors.astype("<f4"), first):
             entry = {"pk": {"S": str(name)}, "v": {"B": b64encode(vector.tobytes()).decode()}}
             item_key = encode_key(table_id, table.key_schema, entry)
-            key = index_entry_key(table_id, number, (), (), entry, item_key, secret=b"")
+            key = index_entry_key(
+                table_id, number, (), (), entry, item_key, secret=table.key_schema.secret
+            )
             left.append(Action(PUT, key, encode_item(entry), item_size(entry)))
         while left:
             rows, by_group = view.partitions(table_id, number).rows, defaultdict(list)

@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 
 from datamodel.items.key_encoding import KeySchema, encode_key
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until
+from tests.cluster.table_secrets import stored_schema
 from tests.cluster.workload import Answer, WireClient
 from tests.conformance.tables import create_request
 
@@ -20,7 +21,6 @@ TABLE = "unreachable"
 PARTITIONS = 8
 # Six nodes: partitions are on the first of each zone or on the second. Two of the second go, the catalog stays.
 LOST = ("storage-az1-1", "storage-az2-1")
-SCHEMA = KeySchema("pk", "S", None, None)
 
 
 @pytest.fixture
@@ -39,8 +39,8 @@ def is_lost(partition: dict[str, Any]) -> bool:
     return sum(replica["node_name"] in LOST for replica in partition["replicas"]) >= 2
 
 
-def lies_in(number: int, partition: dict[str, Any]) -> bool:
-    encoded = encode_key(partition["table_id"], SCHEMA, key(number))
+def lies_in(number: int, schema: KeySchema, partition: dict[str, Any]) -> bool:
+    encoded = encode_key(partition["table_id"], schema, key(number))
     return bytes.fromhex(partition["start"]) <= encoded < bytes.fromhex(partition["end"])
 
 
@@ -90,10 +90,10 @@ def test_batches_give_back_exactly_what_is_unreachable(cluster_of_six: LocalClus
         30,
         "table active",
     )
-    numbers = list(range(40))
+    numbers, schema = list(range(40)), stored_schema(cluster, TABLE)
     lost = [partition for partition in partitions(cluster) if is_lost(partition)]
     assert 0 < len(lost) < PARTITIONS, "the table lies on lost and on other nodes"
-    gone = [n for n in numbers if any(lies_in(n, partition) for partition in lost)]
+    gone = [n for n in numbers if any(lies_in(n, schema, partition) for partition in lost)]
     reachable = set(numbers) - set(gone)
     assert gone
     assert reachable

@@ -13,7 +13,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from datamodel.items.key_encoding import encode_key, partition_bounds
 from tests.chaos.__main__ import order, parse, without_effect
 from tests.chaos.disks import flip_bits
 from tests.chaos.environment import RealEnvironment
@@ -21,7 +20,7 @@ from tests.chaos.faults import FAULTS, said_of_disk
 from tests.chaos.gaps import Probe, summary
 from tests.chaos.network import iptables_rules, nft_script, ports_of, tcp_ports
 from tests.chaos.sick_machines import soak, usage
-from tests.chaos.tables import SCHEMA, keys_in_each
+from tests.chaos.tables import keys_in_each
 from tests.chaos.timeline import availability, buckets, strip
 from tests.support.clients.transactions import Bank
 
@@ -61,10 +60,8 @@ def test_rules_match_ports_on_loopback_only():
 
 
 def test_a_key_in_each_partition():
-    keys = keys_in_each(256, 5)
-    bounds = partition_bounds(256, 5)
-    for key, start, end in zip(keys, bounds, bounds[1:], strict=False):
-        assert start <= encode_key(256, SCHEMA, {"pk": {"S": key}}) < end
+    keys = keys_in_each(lambda key, _index: -int(key["pk"]["S"][1:]) // 2 % 3, "k")
+    assert keys == ["k0", "k3", "k1"]
 
 
 def test_timeline():

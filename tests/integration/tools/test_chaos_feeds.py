@@ -1,13 +1,13 @@
 """What the chaos runner says of indexes and streams: it must accept what is exact, and name what is not."""
 
+from zlib import crc32
+
 import pytest
 
-from datamodel.items.global_indexes import index_prefix
-from datamodel.items.key_encoding import encode_key, partition_bounds
 from tests.chaos.index_checks import Index, index_differences
 from tests.chaos.item_checks import Additions, changed_values
 from tests.chaos.stream_checks import SERVICE, StreamLedger, acknowledged_values, overdue
-from tests.chaos.tables import INDEXES, PARTITIONS, SCHEMA, dress, markers
+from tests.chaos.tables import INDEXES, PARTITIONS, dress, markers
 from tests.cluster.linearizability import Operation
 
 SPARSE = Index("sparse", (("g", "S"), ("pk", "S")), frozenset({"d"}))
@@ -194,20 +194,15 @@ def test_items_that_should_have_expired_are_named():
 
 
 def test_markers_go_every_way_between_partitions():
-    table_id = 300
+    def locate(found, index_name):
+        name = next((each.keys[0][0] for each in INDEXES if each.name == index_name), "pk")
+        return crc32(repr(found[name]).encode()) % PARTITIONS
+
     ways = set()
-    for marker in markers(table_id, PARTITIONS):
-        source = encode_key(table_id, SCHEMA, {"pk": marker["pk"]})
-        for number, index in enumerate(INDEXES, 1):
+    for marker in markers(locate):
+        for index in INDEXES:
             assert index.entry_of(marker) is not None
-            target = index_prefix(table_id, number, [marker[index.keys[0][0]]], secret=b"")
-            ways.add(
-                (
-                    sum(source >= bound for bound in partition_bounds(table_id, PARTITIONS)),
-                    number,
-                    sum(target >= b for b in partition_bounds(table_id, PARTITIONS, number)),
-                )
-            )
+            ways.add((locate(marker, ""), index.name, locate(marker, index.name)))
     assert len(ways) == len(INDEXES) * PARTITIONS**2
 
 

@@ -15,7 +15,7 @@ from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.overload.checks import Leaders, summary, unserved, wrong_writes
 from tests.simulation.overload.clients import DONE, HASTY, ONCE, PATIENT, Clients
 from tests.simulation.overload.costs import Costs
-from tests.simulation.overload.requests import BUSY, KEYS, QUIET, Tables
+from tests.simulation.overload.requests import BUSY, PLACES, QUIET, Tables
 from tests.simulation.parts import Preset, wait
 from tests.simulation.patching import no
 
@@ -63,15 +63,15 @@ class Run(Preset):
         self._tables, self._leaders = tables, leaders = Tables(cluster), Leaders(world)
         self.parts = tables, leaders, costs
 
-        def clients(make, table, keys):
-            return Clients(cluster, costs, partial(make, table, keys))
+        def clients(make, table, places):
+            return Clients(cluster, costs, partial(make, table, places))
 
-        self._load = clients(getattr(tables, kind), BUSY, KEYS[:1] if is_hot else KEYS)
-        self._bystanders = {"quiet-table": clients(tables.single, QUIET, KEYS)}
+        self._load = clients(getattr(tables, kind), BUSY, PLACES[:1] if is_hot else PLACES)
+        self._bystanders = {"quiet-table": clients(tables.single, QUIET, PLACES)}
         if is_hot:
             # They ask as the load does, so only their keys tell them apart. A Scan names no key.
             alike = getattr(tables, "query" if kind == "scan" else kind)
-            self._bystanders["other-partitions"] = clients(alike, BUSY, KEYS[1:])
+            self._bystanders["other-partitions"] = clients(alike, BUSY, PLACES[1:])
         self._title = f"{kind}, {routers} routers, timeout {self._patience.timeout_s:.0f} s"
         self._title += ", hot partition" * is_hot
         self._served = []  # for each time without refusals: the kind of violation, its start and end

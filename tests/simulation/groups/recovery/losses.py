@@ -7,10 +7,14 @@ by naming a time in the future, since no write counts as later than the simulato
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from admin.control.tables import partitions
+from catalog.tables.table_descriptions import TableDescription
 from cli.recovery.plan import Plan
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
 from datamodel.items.stored_items import open_record
+from proto.wire.feed_messages import TableRules
+from runtime.cluster.table_rules import table_rules
 from storagenode.engines.engine import DATA, data_range
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
@@ -28,6 +32,7 @@ class Losses(Part):
 
     def __init__(self) -> None:
         self._left: dict[bytes, list[Item]] = {}
+        self._secrets: dict[int, bytes] = {}
         self.written: dict[bytes, dict[bytes, int]] = {}
 
     def patches(self) -> Iterator[Patch]:
@@ -40,7 +45,12 @@ class Losses(Part):
                         self.written.setdefault(key, {}).setdefault(body, entry.timestamp)
             perform(replica, entry, index)
 
+        def noting(table: TableDescription) -> TableRules:
+            self._secrets[table.table_id] = table.key_schema.secret
+            return table_rules(table)
+
         yield Replica, "_perform", watching
+        yield partitions, "table_rules", noting
 
     def read_disks(self, nodes: Sequence[StorageProcess]) -> None:
         """Note the items of the nodes that are left, just before a recovery. None of their writes may be lost."""
@@ -70,7 +80,11 @@ class Losses(Part):
 
         `shows` tells whether a state of the item has that write. By default it is the item's first write.
         """
-        key = encode_key(table_id, KeySchema("pk", "S"), {"pk": {"S": name}})
+        key = encode_key(
+            table_id,
+            KeySchema("pk", "S", secret=self._secrets.get(table_id, b"")),
+            {"pk": {"S": name}},
+        )
         if any(map(shows, self._left.get(key, ()))):
             return False
         times = (at for body, at in self.written.get(key, {}).items() if shows(decode_item(body)))
