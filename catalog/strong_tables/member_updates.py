@@ -16,6 +16,7 @@ from catalog.global_tables.replica_updates import (
     LOCAL_REGION,
     NO_KEYS,
     SEVERAL_TYPES,
+    check_keys_stay,
     kind_of_updates,
 )
 from catalog.rows import JobRow
@@ -114,6 +115,7 @@ def entering(
     _check_regions(replicas, witnesses, region, regions)
     check_is_there(table)
     check_is_not_converting(table)
+    check_keys_stay(table)
     if table.strong is not None or table.replication is not None:
         raise ValidationError(ON_EXISTING)
     if table.kms_key is not None:

@@ -50,6 +50,7 @@ def belong_together(
         and replica.strong is not None
         and stretch.strong is not None
         and (replica.name, replica.strong.global_id) == (stretch.name, stretch.strong.global_id)
+        and replica.key_schema.secret == stretch.key_schema.secret
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from catalog.global_tables.key_secrets import without_secrets
 from catalog.global_tables.replica_scaling import check_writes_are_scaled
 from catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
 from catalog.job_kinds import BULK_PUT, MAKE_STRONG
@@ -186,5 +187,6 @@ async def _check_is_unprotected(replica: TableDescription, region: str, call: Ca
     """Refuse to delete a region's replica that is protected. A region that is lost must not stand in the way."""
     with suppress(RegionUnavailable):
         found = await describe_elsewhere(region, replica.name, call)
-        if found and found.table.deletion_protection and belong_together(replica, found.table):
+        ours = without_secrets(replica)
+        if found and found.table.deletion_protection and belong_together(ours, found.table):
             raise is_protected(replica.name, region)

@@ -6,7 +6,9 @@ import pytest
 
 from admin.control.strong_tables.members import MemberReconciler
 from catalog.job_kinds import BULK_PUT, MAKE_STRONG
+from catalog.strong_tables.settings import belong_together
 from runtime.cluster.catalog import CatalogUnavailable, insert, remove
+from runtime.cluster.new_tables import with_secret
 from tests.local.database import STREAM, Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import ACTIVE_S, HERE, THERE, THIRD, strong_request
@@ -101,6 +103,31 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
         await db.on_table("DeleteTable", THERE)
         assert await db.router(THERE).catalog.wait_for(lambda view: "items" not in view.tables, 60)
         assert (await db.call("ListTables", THIRD))["TableNames"] == ["items"]
+
+
+@on_loop
+async def test_the_secret_reaches_all_rows_but_no_cluster_that_is_being_upgraded(monkeypatch):
+    async with three_regions() as db:
+        await db.create()
+        catalogs = [db.router(each).catalog for each in (HERE, THERE, THIRD)]
+        catalogs.append(db.router(HERE).services.stretch.catalog)
+        for module, upgrading, name in (
+            ("regions.shared_tables", catalogs[1], THERE),
+            ("operations.global_tables.member_changes", catalogs[3], "the stretch cluster"),
+        ):
+            with monkeypatch.context() as patch:
+                patch.setattr(
+                    f"router.{module}.why_no_secrets",
+                    lambda view, old=upgrading.view: "not upgraded" * (view is old),
+                )
+                with pytest.raises(Refused, match=f"Upgrade all processes of {name} first"):
+                    await db.call("UpdateTable", **strong_request("items"))
+        await make_strong(db)
+        rows = [await each.fetch_table("items") for each in catalogs]
+        (secret,) = {each.key_schema.secret for each in rows}
+        assert secret
+        assert belong_together(rows[1], rows[3])
+        assert not belong_together(with_secret(rows[1], b""), rows[3])
 
 
 @on_loop

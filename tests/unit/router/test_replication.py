@@ -7,6 +7,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from catalog.global_tables.key_secrets import keyed_id, with_secret_proposed
 from catalog.global_tables.legacy import new_global_table
 from catalog.global_tables.members import Event, Member, State
 from catalog.global_tables.membership import with_event, with_members
@@ -14,7 +15,7 @@ from catalog.global_tables.replica_updates import IN_USE
 from catalog.global_tables.shared_settings import noted
 from catalog.migrations.m1_members import adopted
 from catalog.regions import TableReplica
-from catalog.rows import REGIONS, SettingRow
+from catalog.rows import REGIONS, UPGRADING, SettingRow
 from catalog.stored_rows import parse_row, row_item
 from catalog.tables.table_descriptions import TimeToLive
 from datamodel.items.items import encode_item
@@ -22,10 +23,12 @@ from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key
 from proto.replication_pb2 import (
     ApplyRequest,
     DescribeTableRequest,
+    DescribeTableResponse,
     DigestsRequest,
     ExchangeRequest,
     ItemVersion,
     ListVersionsRequest,
+    PullRequest,
     ShareTableRequest,
     UnsentRequest,
 )
@@ -39,6 +42,7 @@ from tests.unit.router.table_operations_harness import CREATE, away, elsewhere, 
 
 HERE, THERE, FAR = "us-east-1", "eu-west-1", "ap-south-1"
 ITEM = {"pk": {"S": "a"}, "v": {"N": "1"}}
+SECRET = b"s" * 32
 SENDER = {"region": THERE, "replica_id": 1, "to_replica_id": 1}
 
 
@@ -173,6 +177,92 @@ def test_versions_reach_their_partitions(monkeypatch):
         other = ApplyRequest(table_name="orders", global_id="another", versions=versions)
         with pytest.raises(Aborted, match="another table"):
             await service.Apply(other, Context())
+
+    run(scenario)
+
+
+def keyed(table, secret):
+    return replace(table, key_schema=replace(table.key_schema, secret=secret))
+
+
+@pytest.mark.parametrize(("ours", "theirs"), [(b"", SECRET), (SECRET, b""), (SECRET, b"t" * 32)])
+def test_keys_of_another_secret_are_refused_unless_they_can_be_translated(
+    monkeypatch, ours, theirs
+):
+    async def scenario(router):
+        await exchange(router, keyed(saying(Member(1, State.FILLING)), ours))
+        await router.catalog.wait_for(lambda view: not view.jobs, 5)
+        await note(router, HERE, Event.FILLED)
+        service, table = RegionService(router.services), router.catalog.view.tables["orders"]
+        assert table.key_schema.secret == ours
+        written, others = [], router.cluster.request
+
+        async def request(message, timeout_s, leader=True):
+            if isinstance(message, Write) and message.cause == CAUSE_REGION:
+                written.extend(action.key for action in message.actions)
+                return Written(0, [])
+            return await others(message, timeout_s, leader)
+
+        monkeypatch.setattr(router.cluster, "request", request)
+        sender = keyed(table, theirs)
+        about = {"table_name": "orders", "global_id": keyed_id(sender)}
+        key = encode_key(0, sender.key_schema, ITEM)[KEYSPACE_SIZE:]
+        deletion = ItemVersion(key=key, timestamp=5, region=9, is_deleted=True)
+        calls = [
+            (service.Pull, PullRequest(**about)),
+            (service.Digests, DigestsRequest(**about)),
+            (service.ListVersions, ListVersionsRequest(**about, keys=[key])),
+            (service.Apply, ApplyRequest(**about, versions=[deletion], **SENDER)),
+        ]
+        for call, message in calls:
+            is_refused = theirs or call != service.Apply
+            with pytest.raises(Aborted, match="yet to convert") if is_refused else nullcontext():
+                await call(message, Context())
+        assert written == ([] if theirs else [encode_key(table.table_id, table.key_schema, ITEM)])
+
+    run(scenario)
+
+
+def test_a_region_that_is_being_upgraded_takes_no_table_with_a_secret():
+    async def scenario(router):
+        service, asked = RegionService(router.services), DescribeTableRequest(table_name="orders")
+        assert (await service.DescribeTable(asked, Context())).takes_secrets
+        router.cluster.put(SettingRow(UPGRADING, {}))
+        await router.catalog.wait_for(lambda view: UPGRADING in view.settings, 5)
+        assert not (await service.DescribeTable(asked, Context())).takes_secrets
+        with pytest.raises(Aborted, match="must be upgraded first"):
+            await exchange(router, keyed(saying(Member(1, State.FILLING)), SECRET))
+        assert (await exchange(router, saying(Member(1, State.FILLING))))[0] == "CREATING"
+
+    run(scenario)
+
+
+def test_only_a_table_with_plain_keys_gets_a_replica_in_a_region_of_an_older_release():
+    async def scenario(router):
+        await with_region(router, lambda _: DescribeTableResponse())
+        create = updated(Create={"RegionName": THERE})
+        refused = await router.fails("UpdateTable", **create)
+        assert refused[1] == "ValidationException"
+        assert f"Upgrade all processes of {THERE} first" in refused[2]
+        table = await router.catalog.fetch_table("orders")
+        await router.catalog.write([update(replace(keyed(table, b""), version=table.version + 1))])
+        router.works = False
+        await router.ok("UpdateTable", **create)
+
+    run(scenario)
+
+
+def test_no_description_shows_a_secret():
+    """The service is on the clients' port too."""
+
+    async def scenario(router):
+        service = await shared(router)
+        table = await router.catalog.fetch_table("orders")
+        table = keyed(with_secret_proposed(table, SECRET, 1), SECRET)
+        await router.catalog.write([update(replace(table, version=table.version + 1))])
+        answer = await service.DescribeTable(DescribeTableRequest(table_name="orders"), Context())
+        assert msgspec.json.encode(row_item(table)).count(SECRET.hex().encode()) == 2
+        assert SECRET.hex().encode() not in answer.description
 
     run(scenario)
 
