@@ -22,6 +22,7 @@ from admin.control.diagnosis.bundle import gather_parts
 from admin.control.diagnosis.service import bounded_timeout_s, diagnose
 from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
+from admin.control.key_conversion.service import KeyConversionService
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
 from admin.control.moves.pausing import set_balancing
 from admin.control.nodes import StorageNodes, fetch_statuses
@@ -109,6 +110,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         preferred_zone: str = "",
         deletion_pause_s: Callable[[], float] = float,
         store_replacement: StoreReplacement | None = None,
+        key_conversion: KeyConversionService | None = None,
     ) -> None:
         """Create the service.
 
@@ -120,6 +122,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self.access = access
         self.cluster_backups = cluster_backups
         self.encryption = encryption
+        self._key_conversion = key_conversion
         self.triggers = triggers
         self.advisor = advisor
         self.past = past
@@ -451,7 +454,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
     ) -> admin_pb2.EncryptionState:
         """Say how far disks and backups are encrypted, and on request what needs each key."""
         assert self.encryption is not None
-        return await self.encryption.describe(request)
+        return await self.encryption.describe(request, context)
 
     async def ReplaceBackupStore(  # noqa: N802
         self, request: admin_pb2.ReplaceBackupStoreRequest, context: Any
@@ -466,6 +469,13 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         """Switch encryption on, or begin to rotate its keys."""
         assert self.encryption is not None
         return await self.encryption.change(request, context)
+
+    async def ConvertKeys(  # noqa: N802
+        self, request: admin_pb2.ConvertKeysRequest, context: Any
+    ) -> admin_pb2.ConvertKeysResponse:
+        """Begin or give up the key conversion of a table."""
+        assert self._key_conversion is not None, "every admin process has one"
+        return await self._key_conversion.convert(request, context)
 
     async def DescribeTriggers(  # noqa: N802
         self, request: admin_pb2.DescribeTriggersRequest, context: Any

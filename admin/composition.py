@@ -25,6 +25,7 @@ from admin.control.encryption.composition import EncryptionFeature
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, JobMetrics, JobRunner, merge_handlers
 from admin.control.key_conversion.composition import KeyConversionFeature
+from admin.control.key_conversion.service import KeyConversionService
 from admin.control.lease import Lease
 from admin.control.moves.composition import MovesFeature
 from admin.control.nodes import StorageNodes
@@ -360,6 +361,7 @@ class Admin:
             options.failure_domain,
             cluster_backups=self._cluster_backups,
             encryption=self.encryption,
+            key_conversion=KeyConversionService(context),
             triggers=self.triggers,
             replicas=self.replicas,
             advisor=self._advisor(options, platform),

@@ -2,6 +2,7 @@
 
 Every kind of catalog row needs an entry in `FATES`, and every hidden table one in `HIDDEN_FATES`. Tests compare the
 entries with what the four operations do to a cluster that uses every feature, and with the manual's table.
+Every kind also needs an entry in `IN_CONVERSION`.
 """
 
 from dataclasses import dataclass
@@ -89,6 +90,21 @@ class InRotation(Enum):
     """It holds no secret, but goes on naming the old master key."""
 
 
+class InConversion(Enum):
+    """What a key conversion does, which gives a table a new id and a new TableId."""
+
+    UNTOUCHED = auto()
+    """It names no table, or names one only by its name."""
+    MOVED = auto()
+    """The write of the commit point gives it to the new id (`admin.control.key_conversion.commit`)."""
+    FOLLOWS = auto()
+    """It stays with the old id until it has finished the old stream, and then moves by itself."""
+    MADE_ANEW = auto()
+    """The copy gets its own. That of the old id goes as with a deleted table."""
+    KEEPS_OLD_ID = auto()
+    """It records the past, and is still found by the table's name or by its own."""
+
+
 @dataclass(frozen=True, slots=True)
 class Fate:
     """The declaration for one kind of state. `subject` is what the manual calls it."""
@@ -172,6 +188,31 @@ FATES: Final[dict[type[Row], Fate]] = {
     SettingRow: Fate("other regions", _NOTHING, _NOT_RESTORED, _REPAIRED, _UNTOUCHED),
 }
 """The declaration for each kind of row in `stored_rows.ROW_KINDS`, by the class of its rows."""
+
+IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
+    kind: fate
+    for fate, kinds in {
+        InConversion.MOVED: (
+            *(TableRow, StreamRow, ResourcePolicyRow, ArchiveRow, InsightRow, DestinationRow),
+        ),
+        InConversion.FOLLOWS: (MappingRow, TriggerState),
+        InConversion.MADE_ANEW: (PartitionRow, TableKeysRow, JobRow),
+        InConversion.KEEPS_OLD_ID: (
+            *(BackupRow, ClusterBackupRow, VerificationRow, RestoreRow, RestoreOrderRow),
+            *(ExportRow, ImportRow, BulkRow, KeySchemaRow),
+        ),
+        InConversion.UNTOUCHED: (
+            *(ScalingRow, AlarmRow, ActionRow, HistoryRow, TokenRow, NodeRow, SettingRow),
+            *(User, Group, Role, ManagedPolicy, OidcProvider, AccessKey, Revision, Founding),
+            *(KeyUse, SignOuts, AuthModeRow, KeyringRow, KmsKey, KmsAlias, KmsGrant),
+            *(KeyPermissionsRow, EncryptionRow, KeyHistoryRow),
+            *(FunctionRow, VersionRow, VersionCounter, AliasRow, LayerRow, WorkerRow),
+            *(DaxConfiguration, DaxNodeRow, AttributeListRow),
+        ),
+    }.items()
+    for kind in kinds
+}
+"""What a key conversion does to each kind of row. Metrics are recorded by name, and DAX caches by id."""
 
 STRONG_FATES: Final = (
     Fate("the settings of strong tables", _SELECTED, _RESTORED, _REPAIRED, _UNTOUCHED),

@@ -245,6 +245,7 @@ class StreamRow:
             (`catalog.strong_tables.streams`). Empty if its shards are in this cluster.
         stretch_table_id: The stretch table that has those shards; 0 until it has any.
         successor: The label of the stream that has the table's later changes, if a conversion has ended this one.
+        successor_table_id: The id that the table has in that stream, if a key conversion has changed it; else 0.
     """
 
     table_id: int
@@ -260,6 +261,7 @@ class StreamRow:
     stretch_label: str = ""
     stretch_table_id: int = 0
     successor: str = ""
+    successor_table_id: int = 0
 
     @property
     def is_remote(self) -> bool:
@@ -432,6 +434,8 @@ def _stream_attributes(row: StreamRow) -> Item:
         item["format"] = number(4)
     if row.successor:
         item["successor"] = text(row.successor)
+    if row.successor_table_id:
+        item["successor_table_id"] = number(row.successor_table_id)
     return item
 
 
@@ -461,6 +465,7 @@ def _parse_stream(item: StoredItem) -> StreamRow:
         stretch_label=item["stretch_label"]["S"] if "stretch_label" in item else "",
         stretch_table_id=integer(item, "stretch_table_id") if "stretch_label" in item else 0,
         successor=item["successor"]["S"] if "successor" in item else "",
+        successor_table_id=integer_or(item, "successor_table_id", 0),
     )
 
 

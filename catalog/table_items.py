@@ -55,6 +55,7 @@ _OPTIONAL_TABLE_NUMBERS: Final = (
     "decreased_ms",
     "table_class_ms",
     "converted_ms",
+    "keys_converted_ms",
     "deleted_ms",
     "max_read_units",
     "max_write_units",

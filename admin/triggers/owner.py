@@ -10,8 +10,9 @@ what is in force into the trigger's `TriggerState`. An owner is in one of these 
     delivering  The `Delivery` runs, and its progress is reported. If the trigger changes, loses its stream or is
                 assigned to another admin: stopping.
     stopping    Calls under way finish, and the checkpoints are stored. A mapping that has sent all of a stream
-                which a conversion has ended moves to its successor. A destination that is disabled gives up the
-                rest. One that has sent the last change of a deleted strong replica is removed. Then: claiming.
+                which a conversion has ended moves to its successor, and so does a destination after a key
+                conversion. A destination that is disabled gives up the rest. One that has sent the last change of
+                a deleted strong replica is removed. Then: claiming.
     releasing   It clears the claim, or deletes the state and the checkpoints of a deleted trigger. Then it ends.
 
 After an error in any state, the owner pauses and begins again with claiming.
@@ -44,6 +45,8 @@ from admin.triggers.functions.functions import Functions
 from admin.triggers.targets.destinations import Destination, open_destination
 from admin.triggers.targets.mapping import MappingTarget
 from admin.triggers.waiting import LONG_WAIT_S, Waiters
+from catalog.rows import StreamRow
+from catalog.stored_rows import row_key
 from catalog.triggers.rows import (
     WAITS,
     DestinationRow,
@@ -264,8 +267,9 @@ class Owner:
     async def _deliver(self, row: TriggerRow, target: Target) -> None:
         """Start a delivery for this generation of the trigger, and return when it has stopped."""
         assert self.delivery is None, "an owner runs one delivery at a time"
-        # A trigger without an origin has never run. A new destination is checked before its first run.
-        if not self._state.origin and isinstance(target, Destination) and not await target.enable():
+        # A new destination is checked before its first run.
+        is_new = not self._state.origin and not row.conversions
+        if is_new and isinstance(target, Destination) and not await target.enable():
             return
         feeds = await self._feeds_of(row)
         delivery = Delivery(
@@ -282,53 +286,58 @@ class Owner:
                 tasks.create_task(self._supervise(delivery, tasks.create_task(delivery.run())))
         finally:
             self.delivery = None
-        if isinstance(row, MappingRow) and delivery.is_finished:
+        if not delivery.is_finished:
+            return
+        if isinstance(row, MappingRow) or delivery.converted_to():
             await self._move_on(row)
-        elif delivery.is_finished:
+        else:
             await self._catalog.write([remove(row)])  # the deletion of its table waits for this
 
-    def _successor(self, row: TriggerRow) -> str:
-        """Return the label of the stream that a mapping goes on with after its own; empty if there is none.
+    def _successor(self, row: TriggerRow) -> StreamRow | None:
+        """Return the stream that a mapping goes on with after its own, if there is one.
 
         A conversion gives the table such a stream. If the function has another mapping there, this one stays.
         """
         view = self._context.view
         if not isinstance(row, MappingRow):
-            return ""
+            return None
         stream = view.streams.get((row.table_id, row.label))
         if stream is None or stream.status != "DISABLED":
-            return ""
-        place = row.table_id, stream.successor
-        if place not in view.streams or any(
+            return None
+        place = stream.successor_table_id or row.table_id, stream.successor
+        if any(
             (each.table_id, each.label, each.function) == (*place, row.function)
             for each in view.rows(MappingRow).values()
         ):
-            return ""
-        return stream.successor
+            return None
+        return view.streams.get(place)
 
-    async def _move_on(self, finished: MappingRow) -> None:
-        """Let a mapping that has sent all of its stream go on at the beginning of the successor, if any."""
-        if not (label := self._successor(finished)):
+    async def _move_on(self, finished: TriggerRow) -> None:
+        """Let a trigger that has sent all changes before a conversion go on with the first one after it."""
+        row = await self._catalog.fetch_row(row_key(finished))
+        if isinstance(row, DestinationRow) and row.generation == finished.generation:
+            row = replace(row, former_table_id=0)
+        elif isinstance(row, MappingRow) and row.generation == finished.generation:
+            if (stream := self._successor(row)) is None:
+                return
+            row = replace(
+                row,
+                table_id=stream.table_id,
+                label=stream.label,
+                generation=row.generation + 1,
+                transition="Updating",
+            )
+        else:
             return
-        row = await self._catalog.fetch(MappingRow, self._id)
         state = await self._catalog.fetch(TriggerState, self._id)
-        if row is None or row.generation != finished.generation:
-            return
         if state is None or state.owner != self.worker:
             raise WriteConflict(())
-        row = replace(
-            row,
-            label=label,
-            conversions=row.conversions + 1,
-            generation=row.generation + 1,
-            transition="Updating",
-            version=row.version + 1,
-        )
+        row = replace(row, conversions=row.conversions + 1, version=row.version + 1)
         state = replace(state, origin="", problem="", version=state.version + 1)
         await self._catalog.write([update(row), update(state)])
         log.info(
-            "a mapping goes on with its table's new stream",
-            extra={"trigger": self._id, "table": row.table_name, "stream": label},
+            "a trigger goes on with its table's new stream",
+            extra={"trigger": self._id, "table": row.table_name},
         )
 
     async def _supervise(self, delivery: Delivery, running: asyncio.Task[None]) -> None:

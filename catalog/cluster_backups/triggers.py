@@ -119,6 +119,8 @@ def _anew(row: _Trigger, new_id: str, is_enabled: bool, transition: str) -> _Tri
 def bound(row: TriggerRow, table: TableDescription, now_ms: int) -> TriggerRow:
     """Return a planned trigger as one of the restored table, and of the stream that the restore has given it."""
     if isinstance(row, DestinationRow):
-        return replace(row, table_id=table.table_id, modified_ms=now_ms)
+        return replace(
+            row, table_id=table.table_id, modified_ms=now_ms, former_table_id=0, conversions=0
+        )
     label = table.last_stream_label or ""
     return replace(row, table_id=table.table_id, label=label, modified_ms=now_ms)

@@ -136,6 +136,7 @@ class TableDescription:
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
         converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
+        keys_converted_ms: When a key conversion gave it this id; None if none has.
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
         converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
@@ -186,6 +187,7 @@ class TableDescription:
     deleted_ms: int | None = None
     converts_to: int = 0
     converted_from: int = 0
+    keys_converted_ms: int | None = None
 
     @property
     def is_copied(self) -> bool:

@@ -128,6 +128,7 @@ class _Trigger:
         transition: The state that clients see until it has done so, such as `Creating`.
         checks_account: Whether its stream or queue must be of the account in its ARN. If not, it is found by its
             name alone.
+        conversions: How often it has moved on to the successor of its stream, because its table was converted.
     """
 
     id: str
@@ -138,6 +139,7 @@ class _Trigger:
     transition: str
     modified_ms: int
     checks_account: bool = False
+    conversions: int = 0
     version: int = 1
 
 
@@ -148,8 +150,6 @@ class MappingRow(_Trigger):
     Attributes:
         function: The function's name, with `:NUMBER` or `:ALIAS` if it calls one of those.
         qualifier: `:$LATEST` if the request has said that, or else empty.
-        conversions: How often it has moved on to the successor of its stream, because its table has become strong
-            or regional.
     """
 
     label: str
@@ -157,7 +157,6 @@ class MappingRow(_Trigger):
     qualifier: str = ""
     settings: MappingSettings
     tags: dict[str, str] = field(default_factory=dict)
-    conversions: int = 0
 
     @property
     def function_name(self) -> str:
@@ -172,11 +171,22 @@ class MappingRow(_Trigger):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DestinationRow(_Trigger):
-    """A Kinesis stream or Kafka topic that gets a table's changes. `failure` says why it could not be enabled."""
+    """A Kinesis stream or Kafka topic that gets a table's changes.
+
+    Attributes:
+        failure: Why it could not be enabled.
+        former_table_id: After a key conversion, the table's old id, until it has got all changes under that.
+    """
 
     arn: str
     precision: str = ""
     failure: str = ""
+    former_table_id: int = 0
+
+    @property
+    def source_id(self) -> int:
+        """The id of the table whose changes it gets now."""
+        return self.former_table_id or self.table_id
 
 
 TriggerRow: TypeAlias = MappingRow | DestinationRow

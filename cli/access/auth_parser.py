@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from cli.base.consent import add_consent
+from cli.base.failures import CommandFailed
 from cli.connecting.flags import (
     add_asked,
     add_credentials,
@@ -162,26 +163,43 @@ def add_encryption(commands: Any) -> None:
     """Add `quorate encryption` to the subcommands."""
     parser = commands.add_parser(
         "encryption",
-        help="show whether disks and backups are encrypted; switch that on; rotate its keys",
+        help="show whether disks and backups are encrypted; switch that on; rotate its keys; convert plain keys",
         description="Show whether disks and backups are encrypted, what needs each key, and which keys can "
         "be removed. `on` encrypts a running cluster, for good. "
-        "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that.",
+        "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that. "
+        "`convert-keys` copies tables of earlier releases, so that their partition keys leave the disks.",
     )
     parser.set_defaults(run=_ask_encryption)
     changes_cluster(parser, lambda flags: flags.action != "status")
     parser.add_argument(
         "action",
         nargs="?",
-        choices=("status", "on", "rotate"),
+        choices=("status", "on", "rotate", "convert-keys"),
         help="what to do (default: status)",
         default="status",
+    )
+    parser.add_argument(
+        "tables",
+        nargs="*",
+        metavar="TABLE",
+        help="the tables for `convert-keys` (default: all with plain keys)",
+    )
+    add_consent(
+        parser,
+        "--yes",
+        "let `convert-keys` pause writes, end streams and running Scans, and change TableIds",
+    )
+    parser.add_argument(
+        "--cancel",
+        action="store_true",
+        help="with `convert-keys`: give up the conversion of the named tables while they are being copied",
     )
     parser.add_argument(
         "--timeout",
         type=seconds,
         metavar="SECONDS",
-        help="how long `on` and `rotate` wait, before exit code 1 (3600), and how long the backup store "
-        "is read for the list of keys (20)",
+        help="how long `on` and `rotate` (3600) and `convert-keys` (no limit) wait, before exit code 1, "
+        "and how long the backup store is read for the list of keys (20)",
     )
     _add_common(parser)
 
@@ -189,6 +207,10 @@ def add_encryption(commands: Any) -> None:
 def _ask_encryption(flags: argparse.Namespace) -> int:
     from cli.access.encryption import run_encryption  # imports gRPC, which is slow
 
+    if flags.action != "convert-keys" and (flags.tables or flags.cancel or flags.yes):
+        raise CommandFailed("tables, --yes and --cancel go only with `convert-keys`")
+    if flags.cancel and not flags.tables:
+        raise CommandFailed("name the tables whose conversion --cancel is to give up")
     return run_encryption(flags, sys.stdout, sys.stderr)
 
 

@@ -6,6 +6,7 @@ import time
 from typing import Final, TextIO
 
 from cli.access.key_account import WAIT_S, describe_keys, fetch_with_keys
+from cli.access.key_conversion import convert_keys
 from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget
@@ -31,10 +32,14 @@ def run_encryption(flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 def run_at(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Do the same at an admin that has been found."""
     try:
-        if flags.action != "status":
-            timeout_s = CHANGE_TIMEOUT_S if flags.timeout is None else flags.timeout
-            _change(admin, flags.action, timeout_s, err)
-        state = fetch_with_keys(admin, flags.timeout or WAIT_S)
+        if flags.action == "convert-keys":
+            convert_keys(admin, flags, err)
+            state = _fetch(admin)
+        else:
+            if flags.action != "status":
+                timeout_s = CHANGE_TIMEOUT_S if flags.timeout is None else flags.timeout
+                _change(admin, flags.action, timeout_s, err)
+            state = fetch_with_keys(admin, flags.timeout or WAIT_S)
     except Failed as error:
         print(f"quorate: {error}", file=err)
         return 1
@@ -43,7 +48,7 @@ def run_at(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: Text
         return 1
     lines = [*describe_encryption(state), *describe_keys(state.keys)]
     print(json.dumps(plain(state), indent=2) if flags.json else "\n".join(lines), file=out)
-    return EXIT_INCOMPLETE if flags.action != "status" and state.troubles else 0
+    return EXIT_INCOMPLETE if flags.action in ("on", "rotate") and state.troubles else 0
 
 
 def _fetch(admin: AdminTarget) -> admin_pb2.EncryptionState:

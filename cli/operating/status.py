@@ -12,6 +12,7 @@ from admin.control.regions.verdicts import OUT_OF_SERVICE
 from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.status.work_wording import show_work
 from catalog.access_rows import MEANINGS
+from catalog.cluster_backups.wording import some
 from cli.backups.listing import describe_failure, describe_trouble
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
@@ -326,6 +327,15 @@ def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
             + f"; tables with KMS keys: {state.tables_with_keys}" * bool(state.tables_with_keys)
         )
     yield from (f"  {line}" for line in (*state.work, *state.troubles))
+    names = [each.table_name for each in state.plain_keys if not each.is_converting]
+    if names and state.is_on:
+        yield (
+            f"  the partition keys of these tables are READABLE ON DISK: {some(names)}. "
+            "Run `quorate encryption convert-keys`"
+        )
+    for each in state.plain_keys:
+        if each.is_converting:
+            yield f"  the key conversion has not ended: {each.table_name} is {each.progress}"
 
 
 def _node_state(node: admin_pb2.Node) -> str:

@@ -43,7 +43,8 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
         parts = [b'"Items":[%b]' % b",".join(outcome.items)]
         place = outcome.next_range if outcome.last_key is None else outcome.last_key
         if place is not None:
-            token = make_token(statement_digests(request.Statement, parameters)[0], place)
+            digest = statement_digests(request.Statement, parameters)[0]
+            token = make_token(digest, place, is_converted=outcome.is_converted)
             parts.append(b'"NextToken":"%b"' % token.encode())
         if outcome.last_key is not None:
             parts.append(b'"LastEvaluatedKey":' + outcome.last_key)

@@ -30,8 +30,7 @@ _PREFIX = "1 validation error detected: "
 
 def handle(request: QueryInput, call: Call) -> None:
     """Read a page of the item collection."""
-    checked = check(request)
-    serve_page(call, request, lambda entry: plan(entry, checked))
+    serve_page(call, check(request), plan)
 
 
 def check(request: QueryInput) -> CheckedQuery:

@@ -23,8 +23,7 @@ from router.paging.scan_plans import CheckedScan, plan
 
 def handle(request: ScanInput, call: Call) -> None:
     """Read a page of the table."""
-    checked = check(request)
-    serve_page(call, request, lambda entry: plan(entry, checked))
+    serve_page(call, check(request), plan)
 
 
 def check(request: ScanInput) -> CheckedScan:

@@ -1,21 +1,40 @@
 """The steps that Query and Scan share: open the table, plan, read the page, reply."""
 
 from collections.abc import Callable
+from typing import TypeVar
+
+import msgspec
 
 from datamodel.api.requests.items import QueryInput, ScanInput
 from datamodel.items.items import encode_item
 from router.admission.capacity import consumed_capacity
 from router.context import Call
+from router.paging.converted_order import check_start_key, last_evaluated_key, unmarked
+from router.paging.index_reads import Item
 from router.paging.item_pages import PageReader, PageResult
 from router.paging.page_plans import PagePlan
+from router.paging.query_plans import CheckedQuery
+from router.paging.scan_plans import CheckedScan
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import open_table
 
+_Checked = TypeVar("_Checked", CheckedQuery, CheckedScan)
+
 
 def serve_page(
-    call: Call, request: QueryInput | ScanInput, plan_for: Callable[[TableEntry], PagePlan]
+    call: Call, checked: _Checked, make_plan: Callable[[TableEntry, _Checked], PagePlan]
 ) -> None:
-    """Answer a call with the page that `plan_for` plans for the request's table, or with its error."""
+    """Answer a call with the page that `make_plan` plans for the request's table, or with its error."""
+    request = checked.members
+
+    def plan_for(entry: TableEntry) -> PagePlan:
+        if checked.start_key is None or entry.stored.keys_converted_ms is None:
+            return make_plan(entry, checked)
+        start_key = unmarked(checked.start_key)
+        plan = make_plan(entry, msgspec.structs.replace(checked, start_key=start_key))
+        if _follows_digests(request, plan):
+            check_start_key(entry.stored, checked.start_key, call.services.wall_clock() * 1000)
+        return plan
 
     def read(entry: TableEntry) -> None:
         plan = plan_for(entry)
@@ -25,17 +44,28 @@ def serve_page(
         PageReader(call, plan, reply, plan_for).read(entry)
 
     def reply(plan: PagePlan, page: PageResult) -> None:
-        call.succeed(_body(request, plan, page))
+        key, end, table = page.last_key, plan.last_item, page.entry.stored
+        if key is None or (end is not None and key[end[0]] == end[1]):
+            key = None
+        elif table.keys_converted_ms is not None and _follows_digests(request, plan):
+            key = last_evaluated_key(table, key, call.services.wall_clock() * 1000)
+        call.succeed(_body(request, plan, page, key))
 
     open_table(call, request.TableName, read)
 
 
-def _body(request: QueryInput | ScanInput, plan: PagePlan, page: PageResult) -> bytes:
+def _follows_digests(request: QueryInput | ScanInput, plan: PagePlan) -> bool:
+    """Whether the order of a page depends on digests, and not on sort keys alone."""
+    return isinstance(request, ScanInput) or plan.target.global_index is not None
+
+
+def _body(
+    request: QueryInput | ScanInput, plan: PagePlan, page: PageResult, key: Item | None
+) -> bytes:
     parts = [b'"Count":%d,"ScannedCount":%d' % (page.count, page.scanned)]
     if not plan.request.count_only:
         parts.append(b'"Items":[%b]' % b",".join(page.items))
-    key, end = page.last_key, plan.last_item
-    if key is not None and (end is None or key[end[0]] != end[1]):
+    if key is not None:
         parts.append(b'"LastEvaluatedKey":' + encode_item(key))
     if request.ReturnConsumedCapacity is not None:
         capacity = consumed_capacity(

@@ -14,13 +14,14 @@ import msgspec
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.encoded_values import EncodedMembers
+from router.paging.converted_order import marked
 
 OTHER_TOKEN: Final = "NextToken does not match request"
 TOKEN_LENGTH_MAX: Final = 32_768
 """The most characters that the API allows a request's NextToken."""
 _DIGEST_BYTES: Final = 16
 
-_Place: TypeAlias = int | dict[str, dict[str, str]]
+_Place: TypeAlias = int | dict[str, dict[str, str | bool]]
 _decode_json = msgspec.json.Decoder(tuple[Literal[1], str, _Place]).decode
 _decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
 
@@ -45,9 +46,14 @@ def _sortable(members: EncodedMembers) -> object:
     return members.decoded if has_map else msgspec.Raw(members.body)
 
 
-def make_token(digest: str, place: bytes | int) -> str:
-    """The NextToken for the page behind a key (as JSON), or from a range on."""
+def make_token(digest: str, place: bytes | int, *, is_converted: bool = False) -> str:
+    """The NextToken for the page behind a key (as JSON), or from a range on.
+
+    The key of a table that `is_converted` gets the mark of `converted_order`.
+    """
     start = msgspec.json.decode(place) if isinstance(place, bytes) else place
+    if is_converted and isinstance(start, dict):
+        start = marked(start)
     token = urlsafe_b64encode(msgspec.json.encode([1, digest, start]))
     if len(token) > TOKEN_LENGTH_MAX:
         token = urlsafe_b64encode(msgspec.msgpack.encode([2, digest, start]))

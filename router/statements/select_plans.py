@@ -23,6 +23,7 @@ from datamodel.partiql import (
 from datamodel.partiql.key_conditions import check_as_queries, has_common_partitions
 from datamodel.partiql.key_plan import OVERLAP
 from datamodel.partiql.statements import Column
+from router.paging.converted_order import BEGIN_AGAIN, unmarked
 from router.paging.index_reads import (
     ReadTarget,
     check_global_projection,
@@ -154,12 +155,19 @@ def _behind(
         if not 0 < place < len(ranges):
             raise ValidationError(OTHER_TOKEN)
         return list(ranges[place:])
+    is_marked = False
     try:
         key, _ = normalise_item(place)
+        if entry.stored.keys_converted_ms is not None:
+            given, key = key, unmarked(key)
+            is_marked = key != given
         check_index_start_key(target, key)
         check_table_start_key(entry.schema, key)
     except DynamoDBError as error:
         raise ValidationError(OTHER_TOKEN) from error
+    follows_digests = is_scan or target.global_index is not None
+    if entry.stored.keys_converted_ms is not None and follows_digests and not is_marked:
+        raise ValidationError(f"Invalid NextToken: {BEGIN_AGAIN}")
     position = encode_position(entry, target, key)
     for index, (start, end) in enumerate(ranges):
         if start <= position < end:

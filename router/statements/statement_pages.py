@@ -107,7 +107,10 @@ def _outcome(planned: SelectPlan, page: PageResult) -> Outcome:
     ):
         last_key = encode_item(page.last_key)
     items = page.items if planned.columns is None else _pick(planned.columns, page.items)
-    return Outcome(page.entry.name, page.units, items, last_key, page.indexes, next_range)
+    is_converted = page.entry.stored.keys_converted_ms is not None
+    return Outcome(
+        page.entry.name, page.units, items, last_key, page.indexes, next_range, is_converted
+    )
 
 
 def _may_go_on(planned: SelectPlan, last_range: int, position: bytes) -> bool:

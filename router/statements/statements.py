@@ -75,6 +75,7 @@ class Outcome:
         last_key: Where the page ended, if there may be more.
         indexes: What it consumed of indexes.
         next_range: With which range of keys the next page begins, where no key says so.
+        is_converted: Whether a key conversion has changed the order of its table.
     """
 
     table: str
@@ -83,6 +84,7 @@ class Outcome:
     last_key: bytes | None = None
     indexes: IndexUnits = ()
     next_range: int | None = None
+    is_converted: bool = False
 
 
 OnEnd: TypeAlias = "Callable[[StatementCall, Outcome | DynamoDBError], None]"

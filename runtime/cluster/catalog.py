@@ -135,8 +135,13 @@ def insert(row: Row) -> RowWrite:
 
 def update(row: Row) -> RowWrite:
     """Write the next version of a row: what is stored must have the version before `row.version`."""
+    return supersede(row.version - 1, row)
+
+
+def supersede(version: int, row: Row) -> RowWrite:
+    """Write a row in place of the stored one, which must have this version. That of `row` must be higher."""
     body, size = _body(row)
-    values = encode_item(unchanged_values(row.version - 1))
+    values = encode_item(unchanged_values(version))
     return RowWrite(Action(PUT, row_key(row), body, size, condition=UNCHANGED, values=values), row)
 
 
@@ -158,7 +163,11 @@ def unchanged(row: Row) -> RowWrite:
 
 def no_job(job_id: str) -> RowWrite:
     """Write nothing, but only if there is no job of that id."""
-    row = JobRow(job_id, "", "", "", 0, 0)
+    return absent(JobRow(job_id, "", "", "", 0, 0))
+
+
+def absent(row: Row) -> RowWrite:
+    """Write nothing, but only if nothing is stored under the key of this row."""
     action = Action(CHECK, row_key(row), encode_item(key_item(row)), condition=ABSENT)
     return RowWrite(action, None, is_check=True)
 
@@ -361,11 +370,9 @@ class CatalogClient:
             body, _ = unpack_item(answer.value)
             row = read_row(decode_item(body))
             table_id = row.table_id if isinstance(row, TableRow) else None
-            if (
-                table_id is None
-                or table_id == policy_read_for
-                or table_id in self.view.tables_by_id
-            ):
+            # The id alone does not tell: a key conversion's copy is known before it gets a name and a policy.
+            is_known = isinstance(had := self.view.row(key), TableRow) and had.table_id == table_id
+            if table_id is None or table_id == policy_read_for or is_known:
                 self._changed([self.view.apply(key, row)])
                 return row
             # A new table must not be served without its policy. It may be deleted meanwhile, so it is read again.

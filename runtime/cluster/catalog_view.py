@@ -71,7 +71,8 @@ class CatalogView:
 
     Attributes:
         tables: By name.
-        tables_by_id: The same tables by table id.
+        tables_by_id: The same tables by table id. While the copy has only a part of the write that renames a
+            table, the id has two rows, and the higher version counts.
         nodes: By node id: one row per disk, old disks included (`current_nodes` leaves those out).
         jobs: By job id.
         settings: By name.
@@ -86,6 +87,7 @@ class CatalogView:
         "_newest",
         "_partitions",
         "_rows",
+        "_table_rows",
         "jobs",
         "nodes",
         "scaling",
@@ -105,6 +107,7 @@ class CatalogView:
         self.streams: dict[tuple[int, str], StreamRow] = {}
         self.scaling = self._of_kind(ScalingRow)
         self._rows: dict[bytes, Row] = {}
+        self._table_rows: dict[int, tuple[TableRow, ...]] = {}  # by table id
         self._groups: dict[int, PartitionRow] = {}
         self._by_table: dict[int, dict[int, PartitionRow]] = {}  # by table id and group
         # By table id and index. A list is made when it is asked for, so that many changes cost one sorting.
@@ -119,6 +122,7 @@ class CatalogView:
         view.tables_by_id.update(self.tables_by_id)
         view.streams.update(self.streams)
         view._rows.update(self._rows)
+        view._table_rows.update(self._table_rows)
         view._groups.update(self._groups)
         view._by_table.update((table, dict(rows)) for table, rows in self._by_table.items())
         return view
@@ -287,7 +291,7 @@ class CatalogView:
         # These kinds are also looked up by something other than their sort key.
         match row:
             case TableDescription():
-                self.tables_by_id[row.table_id] = row
+                self._index_table(row.table_id, (*self._table_rows.get(row.table_id, ()), row))
             case PartitionRow():
                 self._groups[row.group] = row
                 self._by_table.setdefault(row.table_id, {})[row.group] = row
@@ -299,12 +303,20 @@ class CatalogView:
             case _:
                 pass
 
+    def _index_table(self, table_id: int, rows: tuple[TableRow, ...]) -> None:
+        if rows:
+            self._table_rows[table_id] = rows
+            self.tables_by_id[table_id] = max(rows, key=attrgetter("version"))
+        else:
+            del self._table_rows[table_id], self.tables_by_id[table_id]
+
     def _drop(self, key: bytes, row: Row) -> None:
         del self._rows[key]
         del self._of_kind(type(row))[kind_of(type(row)).sort_key(row)]
         match row:
             case TableDescription():
-                del self.tables_by_id[row.table_id]
+                others = (each for each in self._table_rows[row.table_id] if each is not row)
+                self._index_table(row.table_id, tuple(others))
             case PartitionRow():
                 del self._groups[row.group]
                 del self._by_table[row.table_id][row.group]

@@ -73,7 +73,7 @@ COMMANDS = {
     **each_of(
         WRITES_WITHOUT_LOSS,
         "auth mode, auth new-master-key, auth rotate-master-key, backup, balancing, bench, certs add-ca, "
-        "certs create, certs renew, drain, encryption, items count, new-identity, regions add, "
+        "certs create, certs renew, drain, items count, new-identity, regions add, "
         "scrub, split, undrain",
     ),
     **each_of(RUNS_PROCESSES, "admin, down, function-runner, local, router, storagenode, up"),
@@ -87,6 +87,10 @@ COMMANDS = {
     ),
     "compare": under_flag("--yes", f"{{empty}}={{table}} --repair --lag=0 {SIDES}"),
     "copy": under_flag("--into-existing", f"{{other}}={{table}} {SIDES}"),
+    "encryption": under_flag(
+        "--yes",
+        shown_by="local/encryption/test_key_conversion.py::test_the_command_needs_consent_and_a_table",
+    ),
     "history": under_flag(
         "--put-back", shown_by="local/test_consent_walk.py::test_no_variable_gives_consent"
     ),

@@ -11,7 +11,7 @@ from catalog.rows import StreamRow, stream_key
 from catalog.strong_tables.streams import relabelled
 from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.policies.moving import UnmovablePolicy, moved_document
-from runtime.cluster.catalog import RowWrite, insert, update
+from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update
 
 log = logging.getLogger(__name__)
 
@@ -37,29 +37,40 @@ async def hand_over_stream(
         The row to write in place of `home`, and the writes that go with it.
     """
     changed = relabelled(home, stretch, now_ms)
-    successor = new_stream(changed, now_ms)
-    if home.stream is None or successor is None:
-        return home, []
-    old = await around.regional.catalog.fetch_row(stream_key(home.table_id, home.stream.label))
+    catalog, region = around.regional.catalog, around.regional.name
+    return changed, await succeed_stream(catalog, home, changed, region, around.account_id, now_ms)
+
+
+async def succeed_stream(
+    catalog: CatalogClient,
+    before: TableDescription,
+    after: TableDescription,
+    region: str,
+    account_id: str,
+    now_ms: int,
+) -> list[RowWrite]:
+    """Return the writes that end the stream of `before`, and let that of `after` succeed it."""
+    successor = new_stream(after, now_ms)
+    if before.stream is None or successor is None:
+        return []
+    old = await catalog.fetch_row(stream_key(before.table_id, before.stream.label))
     if not isinstance(old, StreamRow):
-        return changed, [insert(successor)]
-    ended = replace(ending_stream(old), successor=successor.label)
-    policy = await _successors_policy(around, old, successor)
+        return [insert(successor)]
+    new_id = 0 if after.table_id == before.table_id else after.table_id
+    ended = replace(ending_stream(old), successor=successor.label, successor_table_id=new_id)
+    policy = await _successors_policy(catalog, old, successor, region, account_id)
     # The policy comes first, so that no router learns of the stream without it.
-    return changed, [*policy, update(ended), insert(replace(successor, tags=old.tags))]
+    return [*policy, update(ended), insert(replace(successor, tags=old.tags))]
 
 
 async def _successors_policy(
-    around: Surroundings, old: StreamRow, successor: StreamRow
+    catalog: CatalogClient, old: StreamRow, successor: StreamRow, region: str, account_id: str
 ) -> list[RowWrite]:
     """Return the write that gives a stream's policy to its successor, whose ARN it then names."""
-    catalog, region = around.regional.catalog, around.regional.name
     row = await catalog.fetch(ResourcePolicyRow, policy_row_name(old.table_id, old.label))
     if row is None or not row.document:
         return []
-    arns = (
-        stream_arn(region, around.account_id, old.table_name, s.label) for s in (old, successor)
-    )
+    arns = (stream_arn(region, account_id, old.table_name, s.label) for s in (old, successor))
     try:
         document = moved_document(row.document, *arns)
     except UnmovablePolicy as error:

@@ -105,6 +105,7 @@ from catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKey, T
 from catalog.kms.rows import KmsKey
 from catalog.rows import JobRow, NodeRow, TableRow
 from catalog.tables.encryption import Encryption, naming_key
+from catalog.tables.key_conversions import visible_name
 from proto.wire.key_messages import KeyOrder, KeyReport, TableOrder
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.cluster.catalog import insert, remove, update
@@ -268,7 +269,8 @@ class EncryptionReconciler(Reconciler):
         }
         for table_id, table in self._view.tables_by_id.items():
             if table.encryption or table_id in tables:
-                tables[table_id] = KeyedTable(table_id, table.name, table.uuid, table)
+                # The name is a part of the encryption context, which policies of keys may test.
+                tables[table_id] = KeyedTable(table_id, visible_name(table.name), table.uuid, table)
         return tables
 
     def _checked_tables(self) -> list[KeyedTable]:
@@ -352,7 +354,11 @@ class EncryptionReconciler(Reconciler):
         for table_id, keys in found.items():
             table = self._view.tables_by_id.get(table_id)
             is_known = str(table_id) in self._view.rows(TableKeysRow)
-            if table is not None and table.name == keys[-1].table_name and not is_known:
+            if (
+                table is not None
+                and visible_name(table.name) == keys[-1].table_name
+                and not is_known
+            ):
                 row = TableKeysRow(
                     table_id, table.uuid, keys, encryption_row(self._view).generation
                 )
@@ -468,7 +474,7 @@ class EncryptionReconciler(Reconciler):
             ):
                 # Deleting keys cannot be undone, so ask the catalog's leader instead of trusting the local copy.
                 table = await self._catalog.fetch_table(row.keys[-1].table_name)
-                if table is None or table.table_id != row.table_id:
+                if table is None or row.table_id not in (table.table_id, table.converts_to):
                     await self._catalog.write([remove(row)])
 
     # --- the cluster ---

@@ -7,8 +7,11 @@ from admin.control.placing.drains import order_for
 from admin.control.placing.order_names import LEFT
 from catalog.access_rows import CLUSTER, KeyringRow
 from catalog.cluster_backups.wording import some
+from catalog.global_tables.waiting import waiting_reason
+from catalog.job_kinds import CONVERT_KEYS, Step
 from catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
 from catalog.rows import NodeRow
+from catalog.tables.system_tables import users_tables
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.store_keys import is_encrypting
@@ -41,7 +44,11 @@ def encryption_state(view: CatalogView) -> admin_pb2.EncryptionState:
     """Return what `quorate encryption` shows."""
     row, keyring = encryption_row(view), view.rows(KeyringRow).get(CLUSTER)
     state = admin_pb2.EncryptionState(
-        is_on=row.is_on, generation=row.generation, troubles=row.troubles
+        is_on=row.is_on,
+        generation=row.generation,
+        troubles=row.troubles,
+        plain_keys=plain_keys(view),
+        lists_plain_keys=True,
     )
     if row.is_on:
         state.master_key_id = keyring.master_key_id if keyring else ""
@@ -59,6 +66,25 @@ def encryption_state(view: CatalogView) -> admin_pb2.EncryptionState:
     if locked := some(name for name, encryption in tables if encryption.refusal):
         state.troubles.append(f"the KMS keys of these tables cannot be used: {locked}")
     return state
+
+
+def plain_keys(view: CatalogView) -> list[admin_pb2.PlainKeys]:
+    """Return the tables that have plain keys, or a key conversion that has not ended, by name."""
+    found = {
+        table.name: admin_pb2.PlainKeys(table_name=table.name)
+        for table in users_tables(view.tables.values())
+        if not table.key_schema.secret and table.status != "DELETING"
+    }
+    for job in filter(CONVERT_KEYS.matches, view.jobs.values()):
+        has_committed = job.step == Step.CLOSE
+        stage = "converted, but its old files are not gone" if has_committed else "being copied"
+        found[job.table_name] = admin_pb2.PlainKeys(
+            table_name=job.table_name,
+            is_converting=True,
+            has_committed=has_committed,
+            progress=": ".join(filter(None, (stage, waiting_reason(job)))),
+        )
+    return [found[name] for name in sorted(found)]
 
 
 def _work(view: CatalogView, row: EncryptionRow, master_key_id: str) -> Iterator[str]:

@@ -6,5 +6,6 @@ requests.py     the writes that begin a conversion, and those that give it up
 jobs.py         the job, which copies the table with `admin.control.conversions`
 commit.py       the write in which the copy takes the table's place
 regions.py      what the conversion of a global table's replica adds
+service.py      the call of `quorate encryption convert-keys`
 composition.py  puts them together
 """

@@ -197,6 +197,13 @@ class TableJobs:
         if table is not None and AWAITS_DESTINATIONS in job.args:
             await self._await_destinations(job)
         await self._partitions.wait_for_splits(job.table_id)
+        if table is not None and table.converts_to and await self._is_owed(job):
+            # After a key conversion, triggers move on when they have read the old shards to their ends.
+            await self._partitions.configure(table)
+            ending = [row for row in await self._streams(job.table_id) if row.status != "DISABLED"]
+            if ending:
+                await self._catalog.write([update(self._disabled(row)) for row in ending])
+            await self._await_destinations(job)
         rows = await self._catalog.fetch_partitions(job.table_id)
         streams = await self._streams(job.table_id)
         last: list[RowWrite] = [] if table is None else [remove(table)]
@@ -231,19 +238,29 @@ class TableJobs:
         await self._catalog.write([remove(job), *last])
         return None
 
-    async def _await_destinations(self, job: JobRow) -> None:
-        """Raise `Waits` while a destination of a deleted strong replica has neither finished nor been disabled."""
+    async def _is_owed(self, job: JobRow) -> bool:
+        """Whether a destination needs the partitions of a deleted strong replica, or of a converted table."""
         await self._catalog.catch_up()
         rows = self._catalog.view.rows
         for row in rows(DestinationRow).values():
             state = rows(TriggerState).get(row.id)
             # One without an origin was never ACTIVE, so it is owed nothing.
             has_begun = row.table_id == job.table_id and state is not None and state.origin
-            if has_begun and (row.is_enabled or not is_in_force(row, state)):
-                reason = "its streaming destination has not got the last changes yet"
-                if waiting_reason(job) != reason:
-                    await self._catalog.write([update(with_waiting_reason(job, reason))])
-                raise Waits(reason)
+            is_running = row.is_enabled or not is_in_force(row, state)
+            if is_running and (
+                (has_begun and AWAITS_DESTINATIONS in job.args)
+                or row.former_table_id == job.table_id
+            ):
+                return True
+        return False
+
+    async def _await_destinations(self, job: JobRow) -> None:
+        """Raise `Waits` while such a destination has neither finished nor been disabled."""
+        if await self._is_owed(job):
+            reason = "its streaming destination has not got the last changes yet"
+            if waiting_reason(job) != reason:
+                await self._catalog.write([update(with_waiting_reason(job, reason))])
+            raise Waits(reason)
 
 
 def _waits_for_region(table: TableDescription) -> bool:

@@ -25,7 +25,7 @@ from msgspec import Raw, msgpack
 
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.balance import Unread, final_position, shown_range
-from admin.triggers.delivery.feeds import DESCRIBED_TOGETHER
+from admin.triggers.delivery.feeds import DESCRIBED_TOGETHER, Feeds
 from admin.triggers.delivery.lane import BACKOFF_S, Lane, Progress
 from admin.triggers.delivery.reader import Reader
 from admin.triggers.delivery.sender import DISABLED, Sender
@@ -37,6 +37,7 @@ from catalog.tables.system_tables import TRIGGERS_TABLE
 from catalog.triggers.rows import (
     STREAM_ENDED,
     STREAM_ENDED_WITH_LOSS,
+    DestinationRow,
     MappingRow,
     TriggerRow,
     TriggerState,
@@ -99,7 +100,7 @@ class Delivery:
         self.sender = sender
         self.row, self._versions, self._context = row, versions, sender.context
         self._topic = f"positions#{row.id}"
-        self._conversions = row.conversions if isinstance(row, MappingRow) else 0
+        self._conversions = row.conversions
         self._stored: dict[int, Checkpoint] = {}
         self._of_earlier_streams: list[Checkpoint] = []
         self._readers: dict[int, Reader] = {}
@@ -215,11 +216,19 @@ class Delivery:
         view, source = self._context.view, self.sender.feeds.source
         if (label := self.sender.target.label) is not None:
             stream = view.streams.get((self.row.table_id, label))
+        elif self.converted_to():
+            return True
         elif is_deleted_replica(view.tables_by_id.get(self.row.table_id)):
             stream = source.catalog.view.streams.get((source.table_id, source.label or ""))
         else:
             return False  # the changes for any other destination have no end
         return stream is None or stream.status in ("DISABLING", "DISABLED")
+
+    def converted_to(self) -> int:
+        """Return the new id of a destination's table, if this delivery reads the old one; else 0."""
+        row = self._context.view.rows(DestinationRow).get(self.row.id)
+        source_id = self.sender.feeds.source.table_id
+        return row.table_id if row is not None and row.former_table_id == source_id else 0
 
     @property
     def is_finished(self) -> bool:
@@ -234,6 +243,13 @@ class Delivery:
         while True:
             await self._survey([g for g in feeds.groups() if feeds.seen.get(g) is before.get(g)])
             before = dict(feeds.seen)
+            if new_id := self.converted_to():
+                # However long the old changes take, the new partitions must keep theirs.
+                following = Feeds(
+                    self._context, replace(feeds.source, table_id=new_id), self.row.id
+                )
+                with suppress(TriggerError):
+                    await following.describe_all(needs_key=False)
             await asyncio.sleep(SURVEY_S)
 
     async def _survey(self, groups: list[int]) -> None:

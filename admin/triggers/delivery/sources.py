@@ -51,8 +51,8 @@ async def source_of(context: TriggerContext, row: TriggerRow) -> Source:
             return Source(*own, row.table_id, row.label)
         return await _in_stretch_cluster(context, stream.shard_table_id, stream.shard_label)
     table = context.view.tables_by_id.get(row.table_id)
-    if table is None or not table.is_remote:
-        return Source(*own, row.table_id, None)
+    if table is None or not table.is_remote or row.former_table_id:
+        return Source(*own, row.source_id, None)
     # The feeds also have the shards of other regions' streams, over the same records.
     stretch, label = stretch_of(context), stretch_label(table, table.feed_label)
     if (holder := await stretch.fetch_row_of(table)) is not None and table.feed_label:

@@ -50,12 +50,12 @@ class Destination(Target):
     """The behaviour that Kinesis streams and Kafka topics share. Their batches are retried without a limit."""
 
     def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
-        if (table := context.view.tables_by_id.get(row.table_id)) is None:
+        if (table := context.view.tables_by_id.get(row.source_id)) is None:
             raise TriggerError(_NO_TABLE)
         self._context, self._row, self._table, self._address = (
             context,
             row,
-            table,
+            replace(table, name=row.table_name),  # a key conversion hides the old row's name
             parse_address(row.arn),
         )
         self.settings, self.has_snapshot = (

@@ -5,12 +5,13 @@ from typing import Any
 
 from datamodel.api.requests.tables import DescribeContributorInsightsInput
 from router.context import Call
-from router.operations.insights.settings import fetch_setting
+from router.operations.insights.settings import fetch_named_table, fetch_setting
 
 
 async def handle(request: DescribeContributorInsightsInput, call: Call) -> Mapping[str, Any]:
     """Describe the current setting."""
-    row = await fetch_setting(request.TableName, request.IndexName, call)
+    table = await fetch_named_table(request.TableName, call)
+    row = await fetch_setting(table, request.IndexName, call)
     shown = row.summary()
     if row.version:
         shown["LastUpdateDateTime"] = row.updated_ms / 1000

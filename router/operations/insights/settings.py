@@ -18,13 +18,12 @@ async def fetch_named_table(reference: str, call: Call) -> TableDescription:
     return table
 
 
-async def fetch_setting(reference: str, index_name: str | None, call: Call) -> InsightRow:
+async def fetch_setting(table: TableDescription, index_name: str | None, call: Call) -> InsightRow:
     """The row of a table or of its global index as it is now; one of version 0 if there is none.
 
     Raises:
-        ResourceNotFoundError: There is no such table or global index.
+        ResourceNotFoundError: There is no such global index.
     """
-    table = await fetch_named_table(reference, call)
     number, has_sort_key = 0, table.key_schema.sort_name is not None
     if index_name is not None:
         index = table.global_secondary_index(index_name)

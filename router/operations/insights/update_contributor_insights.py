@@ -8,9 +8,9 @@ from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.tables import UpdateContributorInsightsInput
 from datamodel.errors import LimitExceededError
 from router.context import Call
-from router.operations.insights.settings import fetch_setting
+from router.operations.insights.settings import fetch_named_table, fetch_setting
 from router.tables.management import change_catalog, now_ms
-from runtime.cluster.catalog import WritePlan, insert, update
+from runtime.cluster.catalog import WritePlan, insert, unchanged, update
 
 
 async def handle(request: UpdateContributorInsightsInput, call: Call) -> Mapping[str, Any]:
@@ -18,9 +18,9 @@ async def handle(request: UpdateContributorInsightsInput, call: Call) -> Mapping
     is_enabled = request.ContributorInsightsAction == "ENABLE"
 
     async def plan() -> WritePlan[Mapping[str, Any]]:
-        row = await fetch_setting(request.TableName, request.IndexName, call)
-        if (table := call.services.catalog.view.tables_by_id.get(row.table_id)) is not None:
-            check_is_accessible(table.encryption)
+        table = await fetch_named_table(request.TableName, call)
+        row = await fetch_setting(table, request.IndexName, call)
+        check_is_accessible(table.encryption)
         changed = row.changed(
             is_enabled=is_enabled, mode=request.ContributorInsightsMode, now_ms=now_ms(call)
         )
@@ -30,6 +30,7 @@ async def handle(request: UpdateContributorInsightsInput, call: Call) -> Mapping
         if is_enabled and sum(len(each.kinds) for each in rows.values()) > RULES_MAX:
             raise LimitExceededError(f"There is a limit of {RULES_MAX} Contributor Insights rules")
         write = update(changed) if row.version else insert(changed)
-        return [write], changed.summary("ENABLING" if is_enabled else "DISABLING")
+        # A key conversion may change the table's id.
+        return [write, unchanged(table)], changed.summary("ENABLING" if is_enabled else "DISABLING")
 
     return await change_catalog(call, plan)

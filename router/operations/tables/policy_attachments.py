@@ -19,6 +19,7 @@ from router.context import Call
 from router.streams.stream_access import look_for_stream
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
+from runtime.cluster.catalog import RowWrite, unchanged
 
 
 class Attachment(NamedTuple):
@@ -56,6 +57,11 @@ async def fetch_attachment(arn: str, call: Call) -> Attachment:
     row_name = policy_row_name(empty.table_id, empty.stream_label)
     row = await services.catalog.fetch(ResourcePolicyRow, row_name, left_s(call))
     return Attachment(empty if row is None else replace(row, table_name=name), table)
+
+
+def still_attached(table: TableDescription | None) -> list[RowWrite]:
+    """Return the check that goes with a change of a table's policy. A key conversion may change the table's id."""
+    return [] if table is None else [unchanged(table)]
 
 
 async def check_and_bind(document: str, call: Call, *, for_stream: bool) -> dict[str, str]:

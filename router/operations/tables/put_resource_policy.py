@@ -10,7 +10,11 @@ from datamodel.api.requests.tables import PutResourcePolicyInput
 from router.access.authorisation import PermissionDenied, authorise, decide
 from router.access.permissions.resources import tags_of
 from router.context import Call
-from router.operations.tables.policy_attachments import check_and_bind, fetch_attachment
+from router.operations.tables.policy_attachments import (
+    check_and_bind,
+    fetch_attachment,
+    still_attached,
+)
 from router.operations.tables.tag_resource import check_can_tag
 from router.tables.management import change_catalog, now_ms
 from runtime.cluster.catalog import WritePlan, insert, update
@@ -30,7 +34,8 @@ async def handle(request: PutResourcePolicyInput, call: Call) -> Mapping[str, An
             return [], row.revision
         if not request.ConfirmRemoveSelfResourceAccess:
             authorise(_check_keeps_access, call, changed, table)
-        return [update(changed) if row.version else insert(changed)], changed.revision
+        write = update(changed) if row.version else insert(changed)
+        return [write, *still_attached(table)], changed.revision
 
     return {"RevisionId": str(await change_catalog(call, plan))}
 

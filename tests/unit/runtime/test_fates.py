@@ -5,8 +5,17 @@
 
 import re
 from pathlib import Path
+from typing import get_type_hints
 
-from catalog.fates import FATES, HIDDEN_FATES, STRONG_FATES, InBackup, InRestore
+from catalog.fates import (
+    FATES,
+    HIDDEN_FATES,
+    IN_CONVERSION,
+    STRONG_FATES,
+    InBackup,
+    InConversion,
+    InRestore,
+)
 from catalog.stored_rows import ROW_KINDS
 from catalog.tables.system_tables import SUBJECTS
 
@@ -23,6 +32,14 @@ def test_every_kind_of_row_and_every_hidden_table_declares_its_fate():
     """A new kind needs an entry in `catalog/fates.py`."""
     assert FATES.keys() == {kind.row_type for kind in ROW_KINDS}
     assert HIDDEN_FATES.keys() == SUBJECTS.keys()
+
+
+def test_every_kind_of_row_declares_its_fate_in_a_key_conversion():
+    assert IN_CONVERSION.keys() == {kind.row_type for kind in ROW_KINDS}
+    for row_type, fate in IN_CONVERSION.items():
+        if fate is InConversion.UNTOUCHED:
+            ids = [name for name in get_type_hints(row_type) if re.search("table_(uu)?id", name)]
+            assert not ids, f"{row_type.__name__} names a table by an id that a conversion changes"
 
 
 def test_the_manual_lists_what_a_backup_has_as_it_is_declared():

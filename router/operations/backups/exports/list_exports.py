@@ -6,6 +6,7 @@ from typing import Any
 from catalog.backups.bucket_jobs import newest_first
 from catalog.backups.export_requests import exported_table
 from catalog.backups.exports import ExportRow, render_export_summary
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.bulk import ListExportsInput
 from router.context import Call
 from router.operations.backups.holders import stretch_rows
@@ -24,7 +25,13 @@ async def handle(request: ListExportsInput, call: Call) -> Mapping[str, Any]:
     if request.TableArn is not None:
         name = exported_table(request.TableArn, services.region, services.account_id)
         table = await fetch_table(name, call, left_s(call))
-        ids = [key for key, row in rows.items() if table and row.table_uuid == table.uuid]
+        ids = [key for key, row in rows.items() if table and _is_of(row, table)]
     page, more = newest_first(ids, request.NextToken, request.MaxResults)
     shown = [render_export_summary(rows[key], services.region, services.account_id) for key in page]
     return {"ExportSummaries": shown, **more}
+
+
+def _is_of(row: ExportRow, table: TableDescription) -> bool:
+    """Whether an export is of this table, which had another TableId before its key conversion."""
+    was_before = table.created_ms <= row.started_ms <= (table.keys_converted_ms or 0)
+    return row.table_uuid == table.uuid or (was_before and row.table_name == table.name)

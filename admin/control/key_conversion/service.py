@@ -1,0 +1,91 @@
+"""Serves `quorate encryption convert-keys`: begins or gives up the key conversion of one table."""
+
+from typing import Any, Final
+from uuid import UUID
+
+import grpc
+
+from admin.control.features import AdminContext
+from admin.control.key_conversion.requests import (
+    has_committed,
+    starting_writes,
+    undoing_writes,
+    why_not_convertible,
+)
+from catalog.job_kinds import CONVERT_KEYS
+from catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
+from catalog.tables.key_conversions import COPY_ID, hidden_name
+from catalog.tables.system_tables import is_system
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.api.table_names import table_name_fault
+from proto import admin_pb2
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan
+from runtime.cluster.new_tables import new_secret, why_no_secrets
+
+ATTEMPTS_MAX: Final = 10
+"""Attempts to write. A running job rewrites its row every two seconds."""
+
+
+class _Refused(Exception):
+    pass
+
+
+class KeyConversionService:
+    """The admin's call `ConvertKeys`. Any admin answers it."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context, self._catalog = context, context.catalog
+
+    async def convert(
+        self, request: admin_pb2.ConvertKeysRequest, context: Any
+    ) -> admin_pb2.ConvertKeysResponse:
+        """Do what is asked, unless it is so already. A failure aborts the gRPC call."""
+
+        async def plan() -> WritePlan[None]:
+            name = request.table_name
+            table = None if table_name_fault(name) else await self._catalog.fetch_table(name)
+            if table is None or is_system(table):
+                raise _Refused("there is no such table")
+            job_id = CONVERT_KEYS.job_id(table.converted_from or table.table_id)
+            job = await self._catalog.fetch(JobRow, job_id)
+            if request.cancels:
+                return await self._cancelling(table, job), None
+            if job is not None or table.key_schema.secret:
+                return [], None
+            return await self._starting(table), None
+
+        try:
+            await self._catalog.change(plan, ATTEMPTS_MAX)
+        except _Refused as error:
+            await context.abort(
+                grpc.StatusCode.FAILED_PRECONDITION, f"table {request.table_name}: {error}"
+            )
+        except CatalogUnavailable as error:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")
+        return admin_pb2.ConvertKeysResponse()
+
+    def _now_ms(self) -> int:
+        return int(self._context.platform.wall_clock() * 1000)
+
+    async def _starting(self, table: TableDescription) -> list[RowWrite]:
+        counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
+        await self._catalog.catch_up()
+        view, random_bytes = self._catalog.view, self._context.platform.random_bytes
+        if reason := why_not_convertible(view, table) or why_no_secrets(view):
+            raise _Refused(reason)
+        return starting_writes(
+            view,
+            table,
+            counter,
+            uuid=str(UUID(bytes=random_bytes(16), version=4)),
+            secret=new_secret(view, random_bytes, is_in_memory=False),
+            now_ms=self._now_ms(),
+        )
+
+    async def _cancelling(self, table: TableDescription, job: JobRow | None) -> list[RowWrite]:
+        if table.key_schema.secret or (job is not None and has_committed(job)):
+            raise _Refused("it has no plain keys any more, and there is no way back")
+        if job is None:
+            return []
+        copy = await self._catalog.fetch_table(hidden_name(table.name, int(job.args[COPY_ID])))
+        return undoing_writes(job, table, copy, self._now_ms())
