@@ -46,6 +46,14 @@ def with_protection(table: TableDescription, now_ms: int, *, is_enabled: bool) -
     return replace(changed, version=table.version + 1)
 
 
+def with_protection_kept(table: TableDescription, uuid: str, now_ms: int) -> TableDescription:
+    """Return a replica, in the same version, whose protection stays as it is when it gets this TableId."""
+    if is_protected_from_disassociation(table):
+        return table
+    name = of_region(_UNPROTECTED, _replication(table, "Disassociate").region)
+    return with_settings(table, {name: json.dumps(uuid)}, now_ms)
+
+
 def begin_disassociation(table: TableDescription, region: str) -> TableDescription:
     """Return the next version of a replica that is asked to leave under the name `region`.
 

@@ -357,6 +357,7 @@ def replica_of(
         is_fenced=False,
         converts_to=0,
         converted_from=0,
+        keys_converted_ms=None,
         quarantine=None,  # only the recovered region has the job that ends it
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )

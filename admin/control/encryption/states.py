@@ -7,13 +7,17 @@ from admin.control.placing.drains import order_for
 from admin.control.placing.order_names import LEFT
 from catalog.access_rows import CLUSTER, KeyringRow
 from catalog.cluster_backups.wording import some
+from catalog.global_tables.key_secrets import wanted_secret
 from catalog.global_tables.waiting import waiting_reason
 from catalog.job_kinds import CONVERT_KEYS, Step
 from catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
 from catalog.rows import NodeRow
+from catalog.strong_tables.conversions import why_unsettled
 from catalog.tables.system_tables import users_tables
+from catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.new_tables import why_no_secrets
 from runtime.encryption.store_keys import is_encrypting
 
 
@@ -71,7 +75,7 @@ def encryption_state(view: CatalogView) -> admin_pb2.EncryptionState:
 def plain_keys(view: CatalogView) -> list[admin_pb2.PlainKeys]:
     """Return the tables that have plain keys, or a key conversion that has not ended, by name."""
     found = {
-        table.name: admin_pb2.PlainKeys(table_name=table.name)
+        table.name: _without_job(view, table)
         for table in users_tables(view.tables.values())
         if not table.key_schema.secret and table.status != "DELETING"
     }
@@ -85,6 +89,15 @@ def plain_keys(view: CatalogView) -> list[admin_pb2.PlainKeys]:
             progress=": ".join(filter(None, (stage, waiting_reason(job)))),
         )
     return [found[name] for name in sorted(found)]
+
+
+def _without_job(view: CatalogView, table: TableDescription) -> admin_pb2.PlainKeys:
+    """Describe a table with plain keys. A replica is being converted as soon as any region has asked for that."""
+    if not wanted_secret(table):
+        return admin_pb2.PlainKeys(table_name=table.name)
+    reason = why_no_secrets(view) or table.key_refusal or why_unsettled(table)
+    progress = ": ".join(filter(None, ("about to be copied", reason)))
+    return admin_pb2.PlainKeys(table_name=table.name, is_converting=True, progress=progress)
 
 
 def _work(view: CatalogView, row: EncryptionRow, master_key_id: str) -> Iterator[str]:

@@ -13,11 +13,13 @@ from uuid import UUID
 from admin.control.key_conversion.requests import starting_writes, why_no_copy
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
+from catalog.global_tables.disassociation import with_protection_kept
 from catalog.global_tables.key_secrets import (
     Inheritance,
     committed_replica,
     wanted_secret,
     with_copy_ready,
+    with_secret_proposed,
 )
 from catalog.global_tables.membership import replication_of
 from catalog.global_tables.repairs import horizon_us
@@ -91,10 +93,19 @@ def why_not_ready(table: TableDescription, reports: Collection[CopyReport]) -> s
     return ""
 
 
+def proposing_writes(table: TableDescription, secret: bytes, now_ms: int) -> list[RowWrite]:
+    """Return the writes that ask all regions of a table, which has passed `why_not_convertible`, to convert it."""
+    return _shared(with_secret_proposed(table, secret, now_ms), now_ms)
+
+
 def ready_writes(table: TableDescription, now_ms: int) -> list[RowWrite]:
     """Return the writes that tell the other regions that this one's copy is close behind."""
-    ready = replace(with_copy_ready(table, now_ms), version=table.version + 1)
-    return [update(ready), insert(sharing_job(ready, now_ms))]
+    return _shared(with_copy_ready(table, now_ms), now_ms)
+
+
+def _shared(changed: TableDescription, now_ms: int) -> list[RowWrite]:
+    changed = replace(changed, version=changed.version + 1)
+    return [update(changed), insert(sharing_job(changed, now_ms))]
 
 
 def at_commit_point(
@@ -114,6 +125,8 @@ def at_commit_point(
         all(each.is_whole for each in repairs),
         any(each.awaits_items for each in repairs),
     )
-    committed = committed_replica(table, copy, inheritance, now_ms)
+    committed = committed_replica(
+        with_protection_kept(table, copy.uuid, now_ms), copy, inheritance, now_ms
+    )
     moved = replace(table, table_id=copy.table_id)
     return committed, [insert(replication_job(moved, now_ms)), insert(sharing_job(moved, now_ms))]

@@ -6,12 +6,14 @@ from uuid import UUID
 import grpc
 
 from admin.control.features import AdminContext
+from admin.control.key_conversion.regions import proposing_writes
 from admin.control.key_conversion.requests import (
     has_committed,
     starting_writes,
     undoing_writes,
     why_not_convertible,
 )
+from catalog.global_tables.key_secrets import wanted_secret
 from catalog.job_kinds import CONVERT_KEYS
 from catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
 from catalog.tables.key_conversions import COPY_ID, hidden_name
@@ -20,7 +22,7 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.table_names import table_name_fault
 from proto import admin_pb2
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan
-from runtime.cluster.new_tables import new_secret, why_no_secrets
+from runtime.cluster.new_tables import new_secret
 
 ATTEMPTS_MAX: Final = 10
 """Attempts to write. A running job rewrites its row every two seconds."""
@@ -50,7 +52,7 @@ class KeyConversionService:
             job = await self._catalog.fetch(JobRow, job_id)
             if request.cancels:
                 return await self._cancelling(table, job), None
-            if job is not None or table.key_schema.secret:
+            if job is not None or table.key_schema.secret or wanted_secret(table) is not None:
                 return [], None
             return await self._starting(table), None
 
@@ -71,20 +73,25 @@ class KeyConversionService:
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
         await self._catalog.catch_up()
         view, random_bytes = self._catalog.view, self._context.platform.random_bytes
-        if reason := why_not_convertible(view, table) or why_no_secrets(view):
+        if reason := why_not_convertible(view, table):
             raise _Refused(reason)
+        secret = new_secret(view, random_bytes, is_in_memory=False)
+        if table.replication is not None:
+            return proposing_writes(table, secret, self._now_ms())
         return starting_writes(
             view,
             table,
             counter,
             uuid=str(UUID(bytes=random_bytes(16), version=4)),
-            secret=new_secret(view, random_bytes, is_in_memory=False),
+            secret=secret,
             now_ms=self._now_ms(),
         )
 
     async def _cancelling(self, table: TableDescription, job: JobRow | None) -> list[RowWrite]:
         if table.key_schema.secret or (job is not None and has_committed(job)):
             raise _Refused("it has no plain keys any more, and there is no way back")
+        if wanted_secret(table) is not None:
+            raise _Refused("it is a global table, and other regions may have converted it already")
         if job is None:
             return []
         copy = await self._catalog.fetch_table(hidden_name(table.name, int(job.args[COPY_ID])))
