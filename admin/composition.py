@@ -327,7 +327,7 @@ class Admin:
             StrongTablesFeature(
                 context, tables, options.stretch_regions, is_one_process=options.is_one_process
             ),
-            KeyConversionFeature(context),
+            KeyConversionFeature(context, tables.partitions),
             store_identity,
             self.backups,
             self._cluster_backups,

@@ -12,6 +12,7 @@ from contextlib import closing
 
 import msgspec
 
+from datamodel.items.key_encoding import KEYSPACE_SIZE
 from datamodel.limits import ITEM_COLLECTION_SIZE_BYTES_MAX
 from proto.wire.messages import Catalog, Hello
 from proto.wire.places import ReplicaAddress
@@ -197,7 +198,7 @@ class Node:
             environment,
             source=lambda group: groups.catching_up.source(groups.logs[group]),
             find_peer=peers.find,
-            is_being_deleted=self._is_being_deleted,
+            is_being_deleted=self.is_being_deleted,
             spawn=spawn,
             on_engine_failure=on_engine_failure,
         )
@@ -489,6 +490,9 @@ class Node:
         replica.begin_install()
         replica.stop()
         start, end = replica.start, replica.end
+        if replica.feed.is_emptied:
+            # Its bounds are plain keys, which the note would show. Its erasure deletes its items.
+            start = end = start[:KEYSPACE_SIZE]
         self._engine.write(
             [
                 (group_key(CLOSED, group_id), msgspec.msgpack.encode(replica.replica_id)),
@@ -553,7 +557,8 @@ class Node:
     def _is_free(self, start: bytes, end: bytes) -> bool:
         return not self._holders(start, end)
 
-    def _is_being_deleted(self, start: bytes, end: bytes) -> bool:
+    def is_being_deleted(self, start: bytes, end: bytes) -> bool:
+        """Whether the deletion of a closed replica's data is under way in a keyspace range."""
         return any(first < end and start < behind for _, first, behind in self._removals())
 
     # --- where groups are ---

@@ -332,13 +332,27 @@ class StorageNodes:
         self, node: NodeRow, order_id: bytes, order: bytes
     ) -> control_pb2.SetKeysResponse:
         """Give a node an order about keys, unless that is empty, and return its report."""
-        self._stub(node)  # opens the channel
-        stub = control_pb2_grpc.StorageKeysStub(self._channels[node.grpc, ()])  # type: ignore[no-untyped-call]
+        stub = self._keys_stub(node)
         request = control_pb2.SetKeysRequest(order_id=order_id, order=order)
         answer: control_pb2.SetKeysResponse = await self._call(
             lambda: stub.SetKeys(request, timeout=CALL_TIMEOUT_S)
         )
         return answer
+
+    async def erase_plain_keys(
+        self, node: NodeRow, table_id: int
+    ) -> control_pb2.ErasePlainKeysResponse:
+        """Have a node erase the keys of a converted table's old partitions, and return how far it is."""
+        stub = self._keys_stub(node)
+        request = control_pb2.ErasePlainKeysRequest(table_id=table_id)
+        answer: control_pb2.ErasePlainKeysResponse = await self._call(
+            lambda: stub.ErasePlainKeys(request, timeout=CALL_TIMEOUT_S)
+        )
+        return answer
+
+    def _keys_stub(self, node: NodeRow) -> control_pb2_grpc.StorageKeysStub:
+        self._stub(node)  # opens the channel
+        return control_pb2_grpc.StorageKeysStub(self._channels[node.grpc, ()])  # type: ignore[no-untyped-call]
 
     async def close(self) -> None:
         """Close all channels."""

@@ -8,9 +8,11 @@ The job has the table's name and its old id throughout. `admin.control.key_conve
 """
 
 from dataclasses import replace
+from operator import attrgetter
 from typing import Final
 
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import ResourceInUseError
 
 COPY_ID: Final = "copy_id"
 """The argument of the job that has the id of the copy."""
@@ -67,14 +69,36 @@ def with_copy(table: TableDescription, copy_id: int) -> TableDescription:
 
 def why_copy_is_useless(table: TableDescription, copy: TableDescription) -> str:
     """Return which change of a table its copy cannot follow; empty if there is none."""
-
-    def kept_indexes(row: TableDescription) -> list[int]:
-        return [index.number for index in row.global_indexes if index.status != "DELETING"]
-
-    if kept_indexes(table) != kept_indexes(copy):
+    if _kept_indexes(table) != _kept_indexes(copy):
         return "its indexes have changed"
     if table.kms_key != copy.kms_key:
         return "its KMS key has changed"
     if table.quarantine is not None:
         return "it is in quarantine"
     return ""
+
+
+def check_copy_can_follow(table: TableDescription, changed: TableDescription) -> None:
+    """Raise `ResourceInUseError` for a client's change of a table that its key conversion could not take along."""
+    if not table.converts_to or changed.status == "DELETING":
+        return
+    for what, part in (
+        ("indexes", _kept_indexes),
+        ("KMS key", attrgetter("kms_key")),
+        ("replicas", _regions),
+    ):
+        if part(table) != part(changed):
+            raise ResourceInUseError(
+                f"The {what} of table {table.name} cannot be changed while its keys are being converted"
+            )
+
+
+def _kept_indexes(table: TableDescription) -> list[int]:
+    return [index.number for index in table.global_indexes if index.status != "DELETING"]
+
+
+def _regions(table: TableDescription) -> tuple[bool, list[str] | None]:
+    """Return whether a table is strong, and else the regions of its other replicas; None if it is regional."""
+    replication = table.replication
+    others = None if replication is None else [each.region for each in replication.replicas]
+    return table.strong is not None, others

@@ -53,7 +53,8 @@ def check_can_begin(tables: Collection[TableDescription]) -> None:
     Raises:
         LimitExceededError: Too many are.
     """
-    if sum(table.status != "ACTIVE" for table in tables) >= TABLES_CHANGING_MAX:
+    changing = [table for table in tables if table.status != "ACTIVE"]
+    if len(users_tables(changing)) >= TABLES_CHANGING_MAX:
         raise LimitExceededError(
             f"{_EXCEEDED}Only {TABLES_CHANGING_MAX} tables can be created, updated, or deleted simultaneously"
         )
@@ -72,6 +73,7 @@ def check_provisioned(
     Raises:
         LimitExceededError: It is too much.
     """
+    tables = users_tables(tables)
     for member, name in (
         ("ReadCapacityUnits", "read_units"),
         ("WriteCapacityUnits", "write_units"),

@@ -82,7 +82,11 @@ def locate_serving(table: TableDescription, regional: Cluster, stretch: Cluster 
 
 
 def moving(table: TableDescription) -> DynamoDBError:
-    """Return the error for a table whose items are on their way to another cluster."""
+    """Return the error for a table whose items are on their way to other partitions."""
+    if table.converted_from and table.strong is None:
+        return ServiceUnavailableError(
+            f"The new partitions of table {table.name} are not known yet"
+        )
     return _unavailable(table, "its items are being moved")
 
 

@@ -312,7 +312,9 @@ class PartitionMap:
         except DynamoDBError:
             self._entries.pop(name, None)
             self._unavailable.add(name)
-        if name not in self._entries and (row.strong is not None or row.former_global_ids):
+        if name not in self._entries and (
+            row.strong or row.former_global_ids or row.converted_from
+        ):
             self._unavailable.add(name)
         if row.awaits_copy and name in self._entries:
             self.awaiting_copy[name] = self._entries.pop(name)

@@ -143,7 +143,9 @@ def unless_denied(
     """Return the outcome of a look-up, but why a strong table is unavailable only to those who may use it."""
     if isinstance(outcome, ServiceUnavailableError):
         table = call.services.catalog.view.tables.get(name)
-        if table is not None and (table.strong or table.former_global_ids or table.quarantine):
+        if table is not None and (
+            table.strong or table.former_global_ids or table.quarantine or table.converted_from
+        ):
             try:
                 authorise_table(call, name, table)
             except DynamoDBError as denial:

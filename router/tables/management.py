@@ -13,6 +13,7 @@ from catalog.row_kinds import RowT
 from catalog.rows import stream_key
 from catalog.strong_tables.descriptions import render_members
 from catalog.strong_tables.settings import belong_together
+from catalog.tables.key_conversions import check_copy_can_follow
 from catalog.tables.table_descriptions import (
     TableDescription,
     is_elsewhere,
@@ -193,6 +194,7 @@ async def change_table(
 
     Raises:
         ValidationError: The storage nodes cannot hold the changed table.
+        ResourceInUseError: Its keys are being converted, and the copy cannot follow the change.
     """
 
     async def plan() -> WritePlan[TableDescription]:
@@ -204,6 +206,7 @@ async def change_table(
         changed, further = change(table)
         if changed is table and not further:
             return [], table
+        check_copy_can_follow(table, changed)
         return [update(changed), *further], changed
 
     return await change_catalog(call, plan)

@@ -21,6 +21,7 @@ JOBS_THAT_NEED_THE_KEY: Final = frozenset(
     kind.name
     for kind in (
         job_kinds.BULK_PUT,
+        job_kinds.CONVERT_KEYS,
         job_kinds.CREATE_BACKUP,
         job_kinds.CREATE_INDEX,
         job_kinds.DELETE_TABLE,  # for the table's last backup, and its last changes to other regions

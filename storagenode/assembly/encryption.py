@@ -21,6 +21,7 @@ from storagenode.encryption.disk_keys import unknown_keys
 from storagenode.encryption.key_file import decode_key_file
 from storagenode.joining.bootstrap import Belong
 from storagenode.monitoring.metrics import gauge
+from storagenode.workers.conversions.erasure import Erasures
 
 log = logging.getLogger(__name__)
 
@@ -36,6 +37,7 @@ class Encryption(Feature):
     def __init__(self, core: Core) -> None:
         self._core, self._keys = core, core.keys
         self._conversion = Conversion(core.keys, core.engine, self._groups_of, self._renew_files)
+        self._erasures = Erasures(core.node, core.engine, core.checkpoints.take)
         self._order, self._order_id = KeyOrder(), b""
         self._unlocked = set(core.keys.file.tables)
 
@@ -102,8 +104,8 @@ class Encryption(Feature):
         return ""
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
-        """Return the task that converts old data."""
-        return (self._conversion.run,)
+        """Return the tasks that convert old data, and that erase plain keys."""
+        return (self._conversion.run, self._erasures.run)
 
     def metrics(self) -> Iterator[Metric]:
         """Yield whether the disk is encrypted, and how many tables cannot be read."""
@@ -135,6 +137,18 @@ class Encryption(Feature):
             node_id=self._core.presence.identity.node_id,
             order_id=self._order_id,
             report=msgspec.msgpack.encode(self._report()),
+        )
+
+    async def ErasePlainKeys(  # noqa: N802
+        self, request: control_pb2.ErasePlainKeysRequest, context: Any
+    ) -> control_pb2.ErasePlainKeysResponse:
+        """Begin to erase the keys of a converted table's old partitions, and answer with what is left of them."""
+        del context
+        left = self._erasures.why_unfinished(request.table_id)
+        for path, _ in self._core.disk.keys_set_aside():
+            left = left or f"may have its old keys in {path}: delete that"
+        return control_pb2.ErasePlainKeysResponse(
+            node_id=self._core.presence.identity.node_id, left=left
         )
 
     def _apply_order(self) -> None:

@@ -14,6 +14,7 @@ import msgspec
 from proto.wire.archive_messages import Archived
 from proto.wire.feed_messages import (
     BACKFILL_DONE,
+    EMPTIED,
     HIDDEN,
     NO_FENCE,
     FeedBatch,
@@ -101,6 +102,11 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         if rules is None or rules.fence == NO_FENCE:
             return False
         return rules.is_copied or (rules.is_closing and rules.replication is None)
+
+    @property
+    def is_emptied(self) -> bool:
+        """Whether the partition is kept only for its feed, so that its items and tokens may be gone."""
+        return self.rules is not None and self.rules.fence == EMPTIED
 
     @property
     def needs_undo(self) -> bool:
@@ -209,7 +215,7 @@ def still_inherited(numbers: list[int], rules: TableRules | None) -> list[int]:
     The partitions of a table that has become strong lose their indexes. If the table comes back to them, indexes
     with the same numbers are filled anew, and must not wait for news of splits from before.
     """
-    if rules is None or rules.fence != HIDDEN:
+    if rules is None or rules.fence < HIDDEN:
         return numbers
     fed = {index.number for index in rules.global_indexes}
     return [number for number in numbers if number in fed]

@@ -158,7 +158,7 @@ class _Check:
             raise Corruption("change feed", f"record {self._position}", "none")
         expected = [state.item_count, state.size_bytes, *state.index_sizes]
         found = [tally.item_count, tally.size_bytes, *tally.index_sizes]
-        if not state.is_estimated and any(
+        if not (state.is_estimated or state.feed.is_emptied) and any(
             a != b for a, b in zip_longest(expected, found, fillvalue=0)
         ):
             raise Corruption("counts and sizes of items", expected, found)

@@ -354,7 +354,8 @@ class Replica:
         if change.rules is not None:
             self.past_splits = still_fed(self.past_splits, self.feed)
         take_batches(self.sources, change.sources)
-        self._round.mutations += forgetting_mutations(change.forgotten, self.tally)
+        if not self.feed.is_emptied:  # a deletion would bring its key back to the disk
+            self._round.mutations += forgetting_mutations(change.forgotten, self.tally)
         if self.feed.trimmed > before.trimmed:
             self._round.mutations += trimmed(self.group_id, before.trimmed, self.feed.trimmed)
 

@@ -25,6 +25,8 @@ from storagenode.transactions.transaction_state import token_digest
 
 def state_ranges(group: int, state: ReplicaState) -> list[Range]:
     """Return the key ranges of a replica's records, in order: items, expiries, feed, tombstones, tokens."""
+    if state.feed.is_emptied:
+        return [feed_range(group)]
     generation, tokens = state.feed.expiry_generation, state.transactions.generation
     return [
         data_range(state.start, state.end),

@@ -538,7 +538,7 @@ async def _outlast_marks(replica: Replica, rules: TableRules) -> bool:
     Rules that hide a partition never wait: it has been drained, or its marks are given up with it.
     """
     leadership = replica.leadership
-    if leadership is None or rules.fence == HIDDEN or not ends_stream(replica.feed, rules):
+    if leadership is None or rules.fence >= HIDDEN or not ends_stream(replica.feed, rules):
         return True
     awaited = set(leadership.transactions.locked.values())
     for _ in range(MARKS_POLLS_MAX):

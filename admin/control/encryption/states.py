@@ -65,7 +65,11 @@ def encryption_state(view: CatalogView) -> admin_pb2.EncryptionState:
         state.troubles.append(
             f"some backups need a master key that the admin lacks: {some(row.lacking_key_ids)}"
         )
-    tables = [(table.name, table.encryption) for table in view.tables.values() if table.encryption]
+    tables = [
+        (table.name, table.encryption)
+        for table in users_tables(view.tables.values())
+        if table.encryption
+    ]
     state.tables_with_keys = sum(encryption.key is not None for _, encryption in tables)
     if locked := some(name for name, encryption in tables if encryption.refusal):
         state.troubles.append(f"the KMS keys of these tables cannot be used: {locked}")
@@ -122,7 +126,7 @@ def _work(view: CatalogView, row: EncryptionRow, master_key_id: str) -> Iterator
     }
     if changing := some(
         table.name
-        for table in view.tables.values()
+        for table in users_tables(view.tables.values())
         if table.encryption and (table.encryption.is_updating or table.table_id not in settled)
     ):
         yield f"these tables are getting new keys: {changing}"

@@ -7,5 +7,6 @@ jobs.py         the job, which copies the table with `admin.control.conversions`
 commit.py       the write in which the copy takes the table's place
 regions.py      what the conversion of a global table's replica adds
 service.py      the call of `quorate encryption convert-keys`
+disks.py        asks the storage nodes for room, and has them erase the old keys
 composition.py  puts them together
 """

@@ -3,7 +3,8 @@
     convert_keys   begin -> copy <-> fence -> close -> done
                    begin:        waits until the job `create_table` has opened the partitions of the hidden copy
                    copy, fence:  see `admin.control.conversions.handover`. They end with the commit point
-                   close:        waits until the old row is deleted
+                   close:        the job `delete_table` deletes the old row. Partitions that stay for their stream
+                                 are emptied, and every storage node erases the old keys from its files
 
 Before `close` the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the table is
 deleted, or changes in a way that the copy cannot follow.
@@ -16,19 +17,23 @@ from typing import Final
 
 from admin.control.conversions.copier import CopyIsSpoilt
 from admin.control.conversions.handover import Handover, Surroundings
+from admin.control.conversions.progress import stored_progress
 from admin.control.conversions.sides import Side
 from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
 from admin.control.key_conversion.commit import commit_writes
+from admin.control.key_conversion.disks import why_no_room, why_not_erased
 from admin.control.key_conversion.regions import at_commit_point, ready_writes, why_not_ready
 from admin.control.key_conversion.requests import has_committed, undoing_writes
+from admin.control.nodes import StorageNodes
+from admin.control.tables.partitions import PartitionLifecycle
 from catalog.global_tables.key_secrets import unready_regions, wanted_secret
-from catalog.job_kinds import DELETE_TABLE, Step
+from catalog.job_kinds import BULK_PUT, DELETE_TABLE, Step
 from catalog.rows import JobRow
 from catalog.strong_tables.conversions import why_unsettled, with_fence
 from catalog.tables.key_conversions import COPY_ID, hidden_name, why_copy_is_useless
 from catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import RowWrite, WriteConflict, insert, remove
+from runtime.cluster.catalog import RowWrite, WriteConflict, insert, no_job, remove
 
 log = logging.getLogger(__name__)
 
@@ -42,12 +47,16 @@ holds no slot in between."""
 class KeyConversionJobs:
     """The handler of the jobs that convert keys (`admin.control.jobs`)."""
 
-    def __init__(self, around: Surroundings) -> None:
+    def __init__(
+        self, around: Surroundings, nodes: StorageNodes, partitions: PartitionLifecycle
+    ) -> None:
         """Create the handler. Both clusters of `around` are the admin's own."""
         self._around = around
         self._catalog = around.regional.catalog
         self._follows_at: dict[int, float] = {}
-        self._copying = 0
+        self._nodes = nodes
+        self._partitions = partitions
+        self._copying: set[int] = set()
 
     async def convert_keys(self, job: JobRow) -> JobRow | None:
         """Do one step, or all from `copy` to the commit point."""
@@ -69,10 +78,14 @@ class KeyConversionJobs:
         if (unready := unready_regions(table)) and self._around.now() < follows_at:
             self._follows_at[table.table_id] = follows_at
             raise Waits(f"{', '.join(unready)} has not copied its replica yet")
-        if self._copying >= COPYING_MAX:
+        if len(self._copying) >= COPYING_MAX:
             raise Waits("other tables are being converted")
-        self._copying += 1
+        self._copying.add(table.table_id)
         try:
+            has_begun = bool(stored_progress(job).positions)
+            view, copying = self._catalog.view, set(self._copying)
+            if not has_begun and (reason := await why_no_room(self._nodes, view, copying)):
+                raise NotYet(reason)
             return await self._hand_over(job, table, copy)
         except CopyIsSpoilt:
             # Probe: the copy of a replica is thrown away.
@@ -84,7 +97,7 @@ class KeyConversionJobs:
                 await self._undo(stored, *await self._fetch_rows(stored), "its copy has lost track")
             return None
         finally:
-            self._copying -= 1
+            self._copying.remove(table.table_id)
 
     async def _undo(
         self,
@@ -119,7 +132,8 @@ class KeyConversionJobs:
             fenced, filled = await self._fetch_rows(job)
             if fenced is None or filled is None or _why_given_up(job, fenced, filled):
                 return handover.job
-            if why_unsettled(fenced):
+            bulk_put = BULK_PUT.job_id(job.table_id)
+            if _why_unsettled(fenced, await self._catalog.fetch(JobRow, bulk_put)):
                 return handover.job
             now_ms = self._around.now_ms()
             jobs: list[RowWrite] = []
@@ -138,6 +152,7 @@ class KeyConversionJobs:
             )
             old_name = hidden_name(job.table_name, job.table_id)
             writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
+            writes.append(no_job(bulk_put))
             try:
                 return await self._around.advance(handover.job, Step.CLOSE, [*writes, *jobs])
             except WriteConflict as error:
@@ -167,13 +182,27 @@ class KeyConversionJobs:
         table = tables.get(job.table_name)
         if table is None or _why_given_up(job, table, tables.get(_copy_name(job))):
             raise NotYet("the conversion is being given up")
-        return why_unsettled(table)
+        return _why_unsettled(table, self._catalog.view.jobs.get(BULK_PUT.job_id(job.table_id)))
 
     async def _close(self, job: JobRow) -> JobRow | None:
         if await self._catalog.fetch(JobRow, DELETE_TABLE.job_id(job.table_id)) is not None:
             raise Waits("its old partitions are being closed")
+        if rows := await self._catalog.fetch_partitions(job.table_id):
+            # Probe: the old partitions of a key conversion stay for their stream.
+            await self._partitions.empty(rows)
+        if reason := await why_not_erased(self._nodes, self._catalog.view, job.table_id):
+            raise Waits(reason)
         await self._catalog.write([remove(job)])
         return None
+
+
+def _why_unsettled(table: TableDescription, bulk_put: JobRow | None) -> str:
+    """Return which work on a table's own partitions must end before they are replaced; empty if there is none."""
+    if bulk_put is not None:
+        return "a bulk put is writing to it"
+    # A replica may be UPDATING for another region, which waits for this conversion.
+    is_updating = table.status != "ACTIVE" and table.replication is None
+    return why_unsettled(table) or ("it is being updated" if is_updating else "")
 
 
 def _copy_name(job: JobRow) -> str:

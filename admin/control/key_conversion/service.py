@@ -6,6 +6,7 @@ from uuid import UUID
 import grpc
 
 from admin.control.features import AdminContext
+from admin.control.key_conversion.disks import why_no_room
 from admin.control.key_conversion.regions import proposing_writes
 from admin.control.key_conversion.requests import (
     has_committed,
@@ -73,7 +74,8 @@ class KeyConversionService:
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
         await self._catalog.catch_up()
         view, random_bytes = self._catalog.view, self._context.platform.random_bytes
-        if reason := why_not_convertible(view, table):
+        reason = why_not_convertible(view, table)
+        if reason := reason or await why_no_room(self._context.nodes, view, {table.table_id}):
             raise _Refused(reason)
         secret = new_secret(view, random_bytes, is_in_memory=False)
         if table.replication is not None:

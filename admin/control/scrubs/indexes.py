@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 from admin.control.nodes import StorageNodes
 from admin.control.scrubs.replicas import PARTITIONS_MAX, ask_leader
+from catalog.tables.key_conversions import is_hidden
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from proto import admin_pb2, control_pb2
@@ -37,7 +38,7 @@ async def scrub_indexes(
 
     for name in [table_name] if table_name else sorted(view.tables):
         table = view.tables.get(name)
-        if table is None or not table.global_indexes:
+        if table is None or not table.global_indexes or is_hidden(name):
             continue
         indexes = table.global_indexes
         answers: Answers = {}

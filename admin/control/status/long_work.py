@@ -1,7 +1,7 @@
 """How far each piece of long work is, and how long it will take, for the status and the console. Pure.
 
-Storage nodes measure the recent speed of what they do. A backfill, a restore and an import have the mean speed
-since their job began. So the answer needs no earlier one, and every admin gives the same.
+Storage nodes measure the recent speed of what they do. Backfills, restores, imports and key conversions have the
+mean speed since their job began. So the answer needs no earlier one, and every admin gives the same.
 """
 
 from collections import Counter, defaultdict
@@ -13,8 +13,16 @@ from admin.control.placing.drains import node_name
 from admin.control.placing.lost_disks import is_gone
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
-from catalog.job_kinds import CREATE_INDEX, IMPORT_TABLE, REPLACE_REPLICA, RESTORE_TABLE, Step
+from catalog.job_kinds import (
+    CONVERT_KEYS,
+    CREATE_INDEX,
+    IMPORT_TABLE,
+    REPLACE_REPLICA,
+    RESTORE_TABLE,
+    Step,
+)
 from catalog.rows import JobRow
+from catalog.tables.key_conversions import COPY_ID
 from proto.admin_pb2 import Work
 from proto.control_pb2 import NodeStatusResponse, Progress
 from runtime.cluster.catalog_view import CatalogView
@@ -46,6 +54,7 @@ def long_work(
         *cluster.catch_ups(),
         *cluster.moves(),
         *cluster.fills(backfills, now_ms),
+        *cluster.key_conversions(now_ms),
         *cluster.backups(),
         *cluster.scrubs(),
     ]
@@ -151,6 +160,15 @@ class _Cluster:
             else:
                 continue
             work.table_name = table.name
+            yield work
+
+    def key_conversions(self, now_ms: int) -> Iterator[Work]:
+        """Yield each key conversion. While the old keys are being erased it has all, and no time left is known."""
+        for job in filter(CONVERT_KEYS.matches, self._view.jobs.values()):
+            done = self._of_table(self._bytes, int(job.args[COPY_ID]))
+            part = _since_start(job, done, self._of_table(self._bytes, job.table_id), now_ms)
+            work = _work("convert_keys", [Progress(done=done) if job.step == Step.CLOSE else part])
+            work.table_name = job.table_name
             yield work
 
     def backups(self) -> Iterator[Work]:

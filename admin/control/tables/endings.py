@@ -20,7 +20,7 @@ from admin.control.placing.lost_disks import is_gone
 from admin.control.tables.partition_owners import PartitionOwners
 from catalog.rows import PartitionRow
 from proto import control_pb2
-from proto.wire.feed_messages import HIDDEN, TableRules
+from proto.wire.feed_messages import HIDDEN, Fence, TableRules
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.table_rules import encode_rules
 
@@ -38,10 +38,10 @@ class Endings:
         self._catalog = catalog
         self._nodes = nodes
 
-    async def fence(self, rows: Sequence[PartitionRow]) -> dict[int, str]:
+    async def fence(self, rows: Sequence[PartitionRow], fence: Fence = HIDDEN) -> dict[int, str]:
         """Fence partitions of one table for good. Return those that must not be closed yet, with the reasons."""
         statuses = await self._statuses(rows)
-        reasons = await asyncio.gather(*(self._why_not_final(row, statuses) for row in rows))
+        reasons = await asyncio.gather(*(self._why_not_final(row, statuses, fence) for row in rows))
         kept = {row.group: reason for row, reason in zip(rows, reasons, strict=True) if reason}
         if lost := [row for row in rows if row.group in kept and self._is_lost(row, statuses)]:
             kept |= await self._why_needed(lost)
@@ -61,9 +61,9 @@ class Endings:
             marks += [each for each in report.transactions if not each.is_decision]
         return marks
 
-    async def _why_not_final(self, row: PartitionRow, statuses: _Statuses) -> str:
+    async def _why_not_final(self, row: PartitionRow, statuses: _Statuses, fence: Fence) -> str:
         version = LAST_VERSION
-        while not isinstance(report := await self._report(row, statuses, version), str):
+        while not isinstance(report := await self._report(row, statuses, version, fence), str):
             if report.rules_version > version:
                 # `quorate recover` has undone an earlier end, and the table's versions have gone on from there.
                 version += LAST_VERSION
@@ -102,7 +102,7 @@ class Endings:
         }
 
     async def _report(
-        self, row: PartitionRow, statuses: _Statuses, fence_version: int = 0
+        self, row: PartitionRow, statuses: _Statuses, fence_version: int = 0, fence: Fence = HIDDEN
     ) -> control_pb2.ReportTransactionsResponse | str:
         """Return a leader's report, or why there is none. With a version, the leader commits the fence first."""
         seen = (each[row.group] for each in statuses.values() if row.group in each)
@@ -114,7 +114,7 @@ class Endings:
             return silent
         try:
             if fence_version:
-                rules = TableRules(fence_version, [], is_closing=True, fence=HIDDEN)
+                rules = TableRules(fence_version, [], is_closing=True, fence=fence)
                 await self._nodes.configure_group(leader, row.group, encode_rules(rules))
             report = await self._nodes.report_transactions(leader, row.group)
         except (NodeUnreachable, NodeRefused):

@@ -40,6 +40,7 @@ from catalog.rows import CATALOG_GROUP, JobRow, NodeRow, PartitionRow, ReplicaRo
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import partition_bounds
 from proto import control_pb2
+from proto.wire.feed_messages import EMPTIED
 from proto.wire.messages import Stats, StatsReply
 from proto.wire.places import ReplicaAddress
 from runtime.cluster.catalog import CatalogClient, RowWrite, insert, remove, unchanged, update
@@ -489,6 +490,17 @@ class PartitionLifecycle:
             await self._catalog.write(list(map(remove, going[first : first + ROWS_PER_WRITE])))
         await self._close_replicas(row for row in going if not row.index)
         if kept:
+            raise NotYet(kept[min(kept)])
+
+    async def empty(self, partitions: Sequence[PartitionRow]) -> None:
+        """Let the partitions of a deleted table keep nothing but their stream.
+
+        Their transactions must have ended, since tokens and receipts go too.
+
+        Raises:
+            NotYet: One does not report.
+        """
+        if kept := await self._endings.fence(partitions, EMPTIED):
             raise NotYet(kept[min(kept)])
 
     async def _close_replicas(self, rows: Iterable[PartitionRow]) -> None:

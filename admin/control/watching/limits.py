@@ -57,7 +57,11 @@ class Usage(Struct, frozen=True):
 
 def usages(view: CatalogView) -> tuple[Usage, ...]:
     """Return the usage of each limit, counted as the check that enforces it counts. Pure."""
-    rows, tables, alarms = view.rows, view.tables.values(), view.rows(AlarmRow).values()
+    rows, tables, alarms = (
+        view.rows,
+        users_tables(view.tables.values()),
+        view.rows(AlarmRow).values(),
+    )
     billed: list[Provisioned] = [*tables, *(each for t in tables for each in t.global_indexes)]
     with_query = sum(bool(select_in(each.settings)) for each in alarms)
     insight_rules = sum(len(each.kinds) for each in rows(InsightRow).values())
@@ -65,7 +69,7 @@ def usages(view: CatalogView) -> tuple[Usage, ...]:
     return (
         Usage("backups", len(rows(BackupRow)), BACKUPS_MAX),
         Usage("cluster_backups", len(rows(ClusterBackupRow)), CLUSTER_BACKUPS_MAX),
-        Usage("tables", len(users_tables(tables)), TABLES_MAX),
+        Usage("tables", len(tables), TABLES_MAX),
         Usage("read_units", sum(each.read_units for each in billed), ACCOUNT_CAPACITY_UNITS_MAX),
         Usage("write_units", sum(each.write_units for each in billed), ACCOUNT_CAPACITY_UNITS_MAX),
         Usage("scalable_targets", targets, TARGETS_MAX),

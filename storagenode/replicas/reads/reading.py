@@ -386,7 +386,7 @@ class Reads:
         """Whether the partition's fence refuses a read."""
         if type(request) is Query and request.passes_fence:
             return False
-        return request.strong or self._status.fence == HIDDEN
+        return request.strong or self._status.fence >= HIDDEN
 
     def _answer(
         self,

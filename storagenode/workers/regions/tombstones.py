@@ -122,7 +122,7 @@ class TombstoneKeeper:
 
     async def look(self, replica: Replica) -> None:
         """Scan a replica's tombstones if they must be counted, or if some can be forgotten."""
-        if replica.feed.rules is None or not replica.status.is_sound:
+        if replica.feed.rules is None or replica.feed.is_emptied or not replica.status.is_sound:
             return
         if replica.tally.needs_scan(replica.end) or (
             _can_forget(replica) and self._deletion_clock()

@@ -18,7 +18,7 @@ from datamodel.items.key_encoding import (
 )
 from datamodel.items.stored_items import check_record, open_record, record_size
 from proto.wire.messages import Get
-from storagenode.engines.engine import DATA, data_range
+from storagenode.engines.engine import DATA, data_range, feed_range
 from storagenode.replicas.log_entries import encode_state
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
@@ -207,6 +207,10 @@ class Checker(Part):
             replica.capture().state, requests=RememberedRequests(), is_copy=False
         )
         crc = zlib.crc32(encode_state(state))
+        if replica.feed.is_emptied:  # each node deletes the other records when it will
+            for key, value in engine.raw(*feed_range(replica.group_id)):
+                crc = zlib.crc32(value, zlib.crc32(key, crc))
+            return crc
         is_global = bool(index_of_key(replica.start)) and replica.group_id != CATALOG_GROUP
         for key, value in engine.raw(*data_range(replica.start, replica.end)):
             check_record(value, "item")

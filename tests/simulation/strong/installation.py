@@ -346,9 +346,27 @@ def _updates(action: str, name: str, home: str, witness: str) -> Json:
     return members
 
 
+class OneRegion(Installation):
+    """Only the cluster of region A, for scenes that need no other."""
+
+    def __init__(self, world: World, directory: Path, log: ErrorLog, layout: Layout) -> None:
+        self.world = world
+        self.network = DistantRegions(world, layout.round_trips)
+        sizes = (each.get(A, 1) for each in (layout.nodes, layout.routers, layout.admins))
+        cluster = WatchedCluster(
+            world, directory, Site(A, PREFIXES[A], {}, *sizes), self.network, log
+        )
+        self.network.place(cluster.processes, A)
+        self.clusters, self._by_prefix = {A: cluster}, {PREFIXES[A]: cluster}
+
+
 @contextmanager
 def three_regions(
-    seed: int = 0, layout: Layout | None = None, *, is_tracing: bool = False
+    seed: int = 0,
+    layout: Layout | None = None,
+    *,
+    is_tracing: bool = False,
+    kind: type[Installation] = Installation,
 ) -> Iterator[Installation]:
     """Yield an installation that has not started yet. What the scene raises carries the world as `.world`.
 
@@ -357,7 +375,7 @@ def three_regions(
     with stage(seed, is_tracing=is_tracing) as (world, directory, log), ExitStack() as stack:
         for module, name, value in RELAXED:
             stack.enter_context(mock.patch.object(module, name, value))
-        regions = Installation(world, directory, log, layout or Layout())
+        regions = kind(world, directory, log, layout or Layout())
         stack.enter_context(
             mock.patch.object(Replica, "_perform", regions.watched(Replica._perform))
         )

@@ -11,6 +11,7 @@ from admin.control.strong_tables.sizes import fetch_strong_sizes
 from catalog.insight_rows import PKT, InsightRow, insight_row_name
 from catalog.scaling.rows import TARGETS, read_target
 from catalog.scaling.targets import Place, Side
+from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX
 from runtime.cluster.catalog_view import CatalogView
@@ -68,7 +69,7 @@ class TableReader:
                 group, figures = replica.partition.group, (replica.size_bytes, replica.item_count)
                 self._sizes[group] = max(self._sizes.get(group, figures), figures)
         self._provisioned: Counter[Side] = Counter()
-        for table in view.tables.values():
+        for table in users_tables(view.tables.values()):
             self._provisioned.update(_provisioned(table))
 
     async def usage(self, table: TableDescription, covered: Span) -> TableUsage:

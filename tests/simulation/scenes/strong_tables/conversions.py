@@ -8,10 +8,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
+from admin.control import conversions, key_conversion
 from admin.control.conversions import copier, handover, sides
 from admin.control.splits.split_jobs import leave_split
 from admin.control.strong_tables import conversion
-from catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
+from catalog.job_kinds import CONVERT_KEYS, MAKE_REGIONAL, MAKE_STRONG
 from catalog.rows import JobRow
 from datamodel.items.key_encoding import hash_share
 from runtime.cluster.catalog import CatalogClient
@@ -32,7 +33,9 @@ SMALL = (
 )
 """Bounds made small, so that a copy of some dozen items has many rounds."""
 COUNTERS = ("left", "right")
-_CONVERSION = str(Path(conversion.__file__).parent)
+_CONVERSION = tuple(
+    str(Path(each.__file__).parent) for each in (conversion, conversions, key_conversion)
+)
 
 
 def key_of(name):
@@ -165,15 +168,16 @@ class Work:
     def job(self, region=A) -> JobRow | None:
         """Return a region's conversion job."""
         jobs = self.regions.clusters[region].view.jobs.values()
-        return next((j for j in jobs if MAKE_STRONG.matches(j) or MAKE_REGIONAL.matches(j)), None)
+        kinds = (MAKE_STRONG.name, MAKE_REGIONAL.name, CONVERT_KEYS.name)
+        return next((job for job in jobs if job.kind in kinds), None)
 
     def step(self, region=A) -> str:
         job = self.job(region)
         return "" if job is None else job.step
 
-    def split(self, cluster) -> None:
-        """Have the table's widest partition in a cluster split, and wait for it."""
-        table_id = cluster.view.tables[TABLE].table_id
+    def split(self, cluster, name=TABLE) -> None:
+        """Have a table's widest partition in a cluster split, and wait for it."""
+        table_id = cluster.view.tables[name].table_id
         count = len(cluster.view.partitions(table_id))
         row = max(cluster.view.partitions(table_id), key=_width)
         admin = next(each for each in cluster.admins if each.product.lease.is_held)
@@ -199,6 +203,11 @@ def converting(items: int = 12, *, seed: int = 0, layout: Layout | None = None) 
 
 
 Intercept = Callable[[tuple[str, ...], Callable[[], Awaitable[None]]], Awaitable[None]]
+
+
+def functions(places):
+    """Return the names of the functions in the places of `catalog_writes_of_conversions`."""
+    return {name.partition(":")[0] for place in places for name in place}
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from tests.simulation.scenes.strong_tables.conversions import (
     TABLE,
     catalog_writes_of_conversions,
     converting,
+    functions,
     key_of,
 )
 from tests.simulation.strong.installation import A, B, C, regional_request
@@ -29,10 +30,6 @@ def fences_at_once():
     """Scenes that spoil one fence after another need not wait between them."""
     with mock.patch.object(handover, "FENCE_AGAIN_S", (0.0,)):
         yield
-
-
-def functions(places):
-    return {name.partition(":")[0] for place in places for name in place}
 
 
 @pytest.mark.usefixtures("fences_at_once")

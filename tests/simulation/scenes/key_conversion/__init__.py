@@ -1,0 +1,1 @@
+"""A table with plain keys is converted while clients work. Read `stage.py` first."""
