@@ -10,6 +10,7 @@ import pytest
 from cli.base.failures import CommandFailed
 from cli.client.tables import ITEMS_STATE_TABLE
 from cli.items.jobs import JobTable
+from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
 from tests.local.items.test_crashes import Killed
@@ -478,3 +479,25 @@ def test_a_strong_table_at_aws_is_refused_without_a_call():
         JobTable(SimpleNamespace(is_aws=True), "orders").check_can_transact_with(
             {"MultiRegionConsistency": "STRONG"}
         )
+
+
+def test_an_update_does_not_go_on_in_a_table_with_another_order(database):
+    table, scans = database.table(numbered(200)), count()
+
+    def post(operation, request):
+        if operation == "Scan" and next(scans) == 1:
+            items = database.scan(table)
+            database.call("DeleteTable", TableName=table)
+            database.call("CreateTable", **create_request(table, "S"))
+            database.put(table, items)
+        return database.post(operation, request)
+
+    words = ("update", table, *ADD, "--yes", "--parallel=1", "--read-units=10")
+    code, _, err = database.items(*words, post=post)
+    assert (code, "replaced or converted while it was read" in err, "resumes" in err) == (
+        1,
+        True,
+        False,
+    )
+    assert set(numbers(database, table)) == {0, 1}
+    assert "before the table was replaced or converted" in database.items(*words).err

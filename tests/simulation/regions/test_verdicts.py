@@ -3,6 +3,7 @@
 from admin.admin_api import STATUS_PROOFS_S
 from admin.control.regions.gauges import INTERVAL_S
 from proto import admin_pb2
+from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.parts import finish
 from tests.simulation.regions.play import REGIONS
@@ -114,16 +115,20 @@ def test_a_restored_region_is_shown_as_such_until_it_is_proven():
         def notes() -> list[str]:
             return list(scene.command(scene.a, "ClusterStatus", asks_regions=True).region_notes)
 
-        async def compare() -> admin_pb2.RegionComparison:
+        async def compare(region: Cluster) -> admin_pb2.RegionComparison:
             request = admin_pb2.CompareRegionsRequest(table_name=TABLE)
-            return await anext(scene.a.admins[0].product.api.CompareRegions(request, None))
+            return await anext(region.admins[0].product.api.CompareRegions(request, None))
 
         scene.until(is_repairing, "unnoticed")
         found = region_b(scene)
         assert (found.copying_partitions, found.replicas[0].copied) == (1, 0)
         assert notes()[0].endswith("its reads may be old")
-        (difference,) = finish(scene.a.admins[0], compare()).differences
+        (difference,) = finish(scene.a.admins[0], compare(scene.a)).differences
         assert (difference.kind, difference.is_real) == ("missing", False)
+        # Only `a` has the item, so only `a` can name it.
+        (surplus,) = finish(scene.b.admins[0], compare(scene.b)).differences
+        assert surplus.kind == "surplus"
+        assert difference.key == surplus.key == '{"pk": {"S": "later"}}'
 
         scene.mend()
         scene.await_verdict(scene.a, "ab")

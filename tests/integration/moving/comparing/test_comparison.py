@@ -163,6 +163,18 @@ def test_a_sample_that_is_larger_than_the_tables_has_all_items():
     assert found(scene.comparison(lag_s=0).of_sample(1000)) == PLANTED
 
 
+def test_a_table_that_gets_another_id_during_the_scan_is_not_called_equal():
+    scene = Scene(30)
+
+    def convert(call):
+        if call.operation == "Scan":
+            scene.source.id = "converted"
+
+    scene.before = convert
+    with pytest.raises(CommandFailed, match="replaced or converted while it was read"):
+        scene.comparison().of_tables()
+
+
 def test_each_segment_is_chosen_once():
     random = Random(0)
     for count in (1, 2, 3, 10, 64, 210, 999):

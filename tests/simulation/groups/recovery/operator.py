@@ -21,6 +21,7 @@ class Operator(Process):
         without_regions: The values of `--without-region`.
         discards_damaged: Whether it gets `--discard-damaged`.
         shown: The plan of each run that got so far.
+        lines: What those runs have printed.
         on_plan: Gets each of these before it is carried out.
         outcome: Of the latest run: None while it lasts, else why it failed; empty if it did not.
     """
@@ -30,6 +31,7 @@ class Operator(Process):
         self.wall_offset_s = cluster.admins[0].wall_offset_s
         self.lost: set[str] = set()
         self.shown: list[Plan] = []
+        self.lines: list[str] = []
         self.on_plan: Callable[[Plan], None] = lambda _: None
         self.outcome: str | None = None
         self.without_regions: Sequence[str] = ()
@@ -54,6 +56,7 @@ class Operator(Process):
                 *describe_quarantines(survey.catalog, plan, others),
             ):
                 self.world.log("RECOVER", line)
+                self.lines.append(line)
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
             self.shown.append(plan)

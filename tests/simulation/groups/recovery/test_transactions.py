@@ -12,7 +12,7 @@ from storagenode.node import Node
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.copies import contents
-from tests.simulation.groups.recovery.operator import lose_and_recover
+from tests.simulation.groups.recovery.operator import Operator, lose_and_recover
 from tests.simulation.patching import mutated, no, nothing, yes
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.late_copies.test_endings import ANCHOR, OTHER, THIRD, Scene
@@ -181,3 +181,17 @@ def test_a_part_that_the_survivor_had_done_counts(tmp_path, caplog):
             scene.recover()
         assert (scene.values(), scene.repeat()) == ([1, 1, 1], 200)
         assert WARNING not in caplog.text
+
+
+def test_the_plan_names_the_items_that_a_disk_still_has(tmp_path):
+    with outage(tmp_path, OTHER) as scene:
+        scene.begin_up_to(COMMIT)
+        operator = Operator(scene.cluster)
+        for node in scene.far:
+            operator.lost.add(node.node_id)
+            node.end(machine=True)
+            node.machine.wipe()
+            node.restart()
+        operator.recover()
+    (line,) = (each for each in operator.lines if f"{OTHER} (unknown, at " in each)
+    assert all(f'{name} {{"pk": {{"S": "x"}}}}' in line for name in (ANCHOR, THIRD))

@@ -197,6 +197,9 @@ def test_a_lost_anchor_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, ha
             listed = [set(map(table_id_of, keys)) for keys in operator.shown[0].partial.values()]
             # One disk that is left has the decision.
             assert listed == [{scene.ids[ANCHOR], scene.ids[OTHER]}] * (disks == 3)
+            # Only the mark has the item.
+            lines = "\n".join(operator.lines)
+            assert (f'{OTHER} {{"pk": {{"S": "x"}}}}' in lines) == (disks == 3)
         assert scene.outcome(OTHER, THIRD) == [has_mark and disks == 2, has_mark]
 
 
