@@ -190,16 +190,6 @@ def encode_number(normalised: str) -> bytes:
     return b"\x01" + body.translate(_INVERTED) if is_negative else b"\x03" + body
 
 
-def decode_number(data: bytes) -> str:
-    """The number that `encode_number` made these bytes of."""
-    if data == _ZERO:
-        return "0"
-    is_negative = data[0] == 1
-    body = data[1:].translate(_INVERTED) if is_negative else data[1:]
-    digits = "".join(f"{code - 2:02}" for code in body[1:-1]).rstrip("0")
-    return _plain(is_negative, digits, body[0] + NUMBER_EXPONENT_MIN)
-
-
 # Wide enough to add any two numbers exactly: 256 powers of ten and 38 digits.
 _EXACT = Context(prec=400, traps=[Inexact, InvalidOperation, Overflow])
 

@@ -19,17 +19,7 @@ from tests.local.traces.collector import collecting
 from tests.support.keyed_tables import back_up, definition, keep_history, settled
 
 TIMEOUT_S = 60
-COMMANDS = (
-    ("status",),
-    ("partitions",),
-    ("jobs",),
-    ("top", "--once"),
-    ("advise",),
-    ("slow-requests",),
-    ("encryption",),
-    ("backups",),
-    ("scrub",),
-)
+COMMANDS = ("status", "partitions", "jobs", "top --once", "advise", "slow-requests", "encryption")
 READING_CALLS = (
     "ClusterStatus",
     "Diagnose",
@@ -124,7 +114,10 @@ def test_it_is_in_no_answer_output_log_trace_or_export(tmp_path):
             bucket.mkdir(parents=True)
             shown = {"clients": answers_to_clients(cluster)}
             quorate(cluster, "backup", "all")
-            shown["commands"] = [quorate(cluster, *each, "--json").encode() for each in COMMANDS]
+            shown["commands"] = [
+                quorate(cluster, *each.split(), "--json").encode() for each in COMMANDS
+            ]
+            shown["commands"] += [quorate(cluster, each).encode() for each in ("backups", "scrub")]
             quorate(cluster, "doctor", f"--bundle={bundle}")
             shown["admin"] = list(answers_of_the_admin(cluster))
             shown["console"] = list(answers_of_the_console(cluster))
