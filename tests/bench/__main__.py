@@ -160,6 +160,13 @@ SUITES = {
             small="--rounds 1 --seconds 1 --turns 2 --only 'on, 1 % traced'",
             normal="--rounds 2 --seconds 5 --turns 40 --only on",
         ),
+        # The last, since it ends the suite in a clone that lacks the previous release.
+        Part(
+            "before",
+            "BEFORE_ARGS",
+            small="--rounds 2 --seconds 1 --requests get_strong:16,put:16,query:16",
+            normal="--requests get_strong:16,put:16,query:16",
+        ),
     ),
     "large": (
         Part("sizes", "SIZES_ARGS", small="--gb 0.05 --get-seconds 1 --space-seconds 5"),

@@ -1,4 +1,4 @@
-"""CPU for a request, as a ratio to that of an earlier commit: `python -m tests.bench.before COMMIT`.
+"""CPU for a request, as a ratio to that of an earlier commit: `python -m tests.bench.before [COMMIT]`.
 
 In each round a new cluster of each version starts, and the two take turns of a tenth of a second. So both meet the
 same changes in the machine's speed, and a few per cent can be told apart.
@@ -15,7 +15,7 @@ from pathlib import Path
 from tests.bench.scaling import started
 from tests.bench.systems import UNDIVIDED, Quorate
 from tests.bench.watching import in_turns
-from tests.upgrade.releases import check_out
+from tests.upgrade.releases import PREVIOUS, check_out
 
 REQUESTS = "get_strong:16,put:1,put:16,update:16,query:16,batch_write:16,batch_get:16,transact_2:16"
 
@@ -42,7 +42,9 @@ def one_round(source: Path, options: argparse.Namespace) -> dict[str, float]:
 def main() -> None:
     """Measure, and print each mean ratio with its standard error."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.before", description=__doc__)
-    parser.add_argument("commit", help="as `git` knows it")
+    parser.add_argument(
+        "commit", nargs="?", default=PREVIOUS, help="as `git` knows it (the previous release)"
+    )
     parser.add_argument("--rounds", type=int, default=5, help="at least 2 (%(default)s)")
     parser.add_argument("--seconds", type=int, default=4, help="of each comparison (%(default)s)")
     parser.add_argument("--requests", default=REQUESTS, help="OPERATION:IN_FLIGHT,...")
