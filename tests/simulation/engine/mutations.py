@@ -95,9 +95,9 @@ REWRITES = {
     "a purge leaves LevelDB alone": (
         "not-purged",
         LevelEngine,
-        "purge",
-        "older = ",
-        "return; older = ",
+        "_rewrite",
+        "is_clean = True",
+        "return True",
     ),
     "a synced write is not synced": ("lost-write", LevelEngine, "write", "self.sync_log", ""),
     "the log is not synced": ("lost-write", LevelEngine, "_sync_logs", "system.sync_data", ""),

@@ -225,7 +225,7 @@ class Life:
             start, end = rng.choice(PARTITIONS)
             dead = [(key, value) for key, value in self._dead if start <= key < end]
             self._history.record("note", f"purge{start, end}")
-            await self._engine.purge(start, end)
+            await self._engine.purge(start, end, keys=len(dead) % 2 == 1)
             for file in self._path.rglob("*.*"):
                 with suppress(FileNotFoundError):
                     data = file.read_bytes()

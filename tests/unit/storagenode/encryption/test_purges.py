@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 from contextlib import closing
+from itertools import count
 
 import pytest
 
@@ -80,7 +81,7 @@ def write_and_delete(folder, length=0, compression=None):
                 engine._db.compact_range(start=part[0], stop=part[-1])
     engine = LevelEngine(folder, compression)
     engine.write([(key, b"value") for key in keys])
-    engine._db.compact_range()
+    engine._db.compact_range(start=b"a", stop=b"z")
     engine.write([*((key, None) for key in keys), *LIVE.items()])
     return engine
 
@@ -92,7 +93,7 @@ def places(folder):
 
 def assert_is_whole(folder):
     with closing(LevelEngine(folder)) as engine:
-        engine._db.compact_range()
+        engine._db.compact_range(start=b"a", stop=b"z")
         with closing(engine.iterate(b"a", b"z")) as cursor:
             assert dict(cursor) == LIVE
     assert not list(folder.glob("*.erasing"))
@@ -115,18 +116,18 @@ def test_a_purge_of_keys_leaves_no_deleted_key_in_any_file(tmp_path, length, com
     assert places(tmp_path) == set()
 
 
-@pytest.mark.parametrize("is_merged", [False, True])
-def test_a_snapshot_that_begins_during_a_purge_keeps_no_deleted_key(tmp_path, is_merged):
+@pytest.mark.parametrize("merged_at", [None, 0, 1])
+def test_a_snapshot_that_begins_during_a_purge_keeps_no_deleted_key(tmp_path, merged_at):
     """The purge deletes keys again, and LevelDB keeps such a marker for an older snapshot."""
 
     async def scenario(engine):
-        loop, touch, left = asyncio.get_running_loop(), engine._touch, [True, True]
+        loop, touch, touches = asyncio.get_running_loop(), engine._touch, count()
 
         def touch_under_a_snapshot(keys):
             snapshot = engine.snapshot()
             touch(keys)
-            if is_merged and left and left.pop():
-                engine._db.compact_range()
+            if next(touches) == merged_at:
+                engine._db.compact_range(start=b"a", stop=b"z")  # as LevelDB may by itself
             loop.call_soon_threadsafe(loop.call_later, 0.05, snapshot.close)
 
         engine._touch = touch_under_a_snapshot
