@@ -12,6 +12,7 @@ from base64 import b32encode, b64decode, b64encode, urlsafe_b64encode
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from hashlib import blake2b, md5, sha1, sha256
+from itertools import chain
 from pathlib import Path
 
 from datamodel.compression import zstd
@@ -71,10 +72,12 @@ def found(folder: Path, wanted: Mapping[bytes, str] | Iterable[bytes]) -> dict[s
     """Return the files below a folder that show one of these traces, with the descriptions of what they show."""
     named = wanted if isinstance(wanted, Mapping) else {each: repr(each) for each in wanted}
     assert named, "nothing is searched for"
-    # Every trace begins with one of these, so most are ruled out by one pass over the file.
-    heads: dict[bytes, list[bytes]] = {}
+    # There are thousands. So one pass over a file finds those whose first eight bytes are in it.
+    heads: dict[int, list[bytes]] = {}
     for trace in named:
-        heads.setdefault(trace[:_TRACE_BYTES_MIN], []).append(trace)
+        heads.setdefault(struct.unpack_from("Q", trace)[0] if len(trace) >= 8 else -1, []).append(
+            trace
+        )
     places = {}
     for file in folder.rglob("*"):
         name = str(file.relative_to(folder))
@@ -83,7 +86,10 @@ def found(folder: Path, wanted: Mapping[bytes, str] | Iterable[bytes]) -> dict[s
             if file.is_file():
                 data += b"\n".join(readings(file.name, file.read_bytes()))
         data = re.sub(rb"\0{4096,}", bytes(64), data)  # logs are allocated ahead
-        hits = {named[t] for head, each in heads.items() if head in data for t in each if t in data}
+        view, known = memoryview(data), set(heads)
+        words = (view[at : at + (len(data) - at) // 8 * 8].cast("Q") for at in range(8))
+        near = known.intersection(chain([-1], *words))
+        hits = {named[trace] for head in near for trace in heads[head] if trace in data}
         if hits:
             places[name] = hits
     return places

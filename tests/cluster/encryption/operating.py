@@ -4,10 +4,9 @@ import json
 import re
 import subprocess
 import sys
-from contextlib import suppress
 
-from datamodel.compression import zstd
 from tests.cluster.harness import ROOT, wait_until
+from tests.support.stored_bytes import found
 
 
 def quorate(cluster, *arguments):
@@ -30,15 +29,5 @@ def wait_until_settled(cluster, timeout_s=120):
 
 def places_with(folder, *texts):
     """Return the kinds of files below a folder that hold one of the texts, compressed or not."""
-    found = set()
-    for file in folder.rglob("*"):
-        with suppress(FileNotFoundError, IsADirectoryError):
-            data = file.read_bytes()
-            if data.startswith(b"QRA\x01"):
-                data = zstd.decompress(data[20:])
-            if any(text in data or text.decode() in file.name for text in texts):
-                name = re.sub(
-                    r"^(?:[a-z]+-[a-z]+-\d/)?(?:storage-[^/]+/)?", "", str(file.relative_to(folder))
-                )
-                found.add(name.partition("/")[0])
-    return found
+    above = r"^(?:[a-z]+-[a-z]+-\d/)?(?:storage-[^/]+/)?"
+    return {re.sub(above, "", name).partition("/")[0] for name in found(folder, texts)}

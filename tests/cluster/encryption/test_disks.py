@@ -1,10 +1,7 @@
-"""What can be read in the files of an encrypted cluster, and what happens when somebody changes them."""
+"""The files of a cluster as it is encrypted and rotates its keys, and what happens when somebody changes them."""
 
-import base64
 import shutil
-import time
 
-import boto3
 import pytest
 
 from cli.main import main as command
@@ -16,17 +13,12 @@ from tests.cluster.encryption.operating import (
     wait_until_settled,
 )
 from tests.cluster.harness import (
-    CREDENTIALS,
     LocalCluster,
-    data_directory,
-    is_whole,
-    node_id,
     running_cluster,
     scrub,
     split_partitions,
     wait_until,
 )
-from tests.cluster.regions import running_regions
 from tests.damage.harm import flip
 from tests.support.keyed_tables import (
     ITEM,
@@ -38,6 +30,7 @@ from tests.support.keyed_tables import (
     keep_history,
     settled,
 )
+from tests.support.stored_bytes import spellings
 
 NODE = "storage-az1-0"
 FEATURES = {
@@ -70,13 +63,7 @@ FEATURES = {
 TABLES = {"default": {}, "managed": {"Enabled": True}}
 
 
-def spellings(text):
-    """As it is, in hexadecimal, and in base64 at each alignment."""
-    data = text.encode()
-    return [data, data.hex().encode(), *(base64.b64encode(data[at:])[:-4] for at in range(3))]
-
-
-VALUES, KEYS, READ_KEYS = map(spellings, ("MARKED-VALUE", "MARKED-KEY", "NEVER-WRITTEN"))
+VALUES = spellings(b"MARKED-VALUE")
 
 
 def key(number):
@@ -111,18 +98,6 @@ def use_all_features(cluster):
     quorate(cluster, "backup", "all")
 
 
-def hot_keys(cluster):
-    rule = cluster.client().describe_contributor_insights(TableName="default")[
-        "ContributorInsightsRuleList"
-    ][0]
-    watch, now = boto3.client("cloudwatch", endpoint_url=cluster.http, **CREDENTIALS), time.time()
-    return str(
-        watch.get_insight_rule_report(
-            RuleName=rule, StartTime=now - 900, EndTime=now + 60, Period=60
-        )
-    )
-
-
 def assert_items_are_whole(cluster):
     expected = sorted(
         (item(number) for number in [*range(29), 30]), key=lambda each: each["pk"]["S"]
@@ -131,38 +106,6 @@ def assert_items_are_whole(cluster):
         for members in ({"ConsistentRead": True}, {"IndexName": "local"}, {"IndexName": "global"}):
             found = cluster.client().scan(TableName=name, **members)["Items"]
             assert sorted(found, key=lambda each: each["pk"]["S"]) == expected
-
-
-def test_only_the_keys_of_items_can_be_found_and_only_in_the_engines(tmp_path, monkeypatch):
-    monkeypatch.setenv("QUORATE_BLOBS_FROM_MB", "0")
-    flags = "--no-restart", "--audit=table:audit", "--audit-items=default,managed"
-    with running_regions(tmp_path, flags=flags) as (here, there):
-        client = here.client()
-        trail = definition(
-            "audit",
-            KeySchema=FEATURES["KeySchema"],
-            AttributeDefinitions=FEATURES["AttributeDefinitions"][:2],
-        )
-        client.create_table(**trail)
-        use_all_features(here)
-        for name in TABLES:
-            client.update_table(
-                TableName=name, ReplicaUpdates=[{"Create": {"RegionName": "eu-west-1"}}]
-            )
-            settled(client, name)
-        lost = node_id(here, NODE)
-        here.kill(NODE)
-        shutil.rmtree(data_directory(here, NODE))
-        here.restart(NODE)
-        wait_until(lambda: is_whole(here, {lost}), 120, "the disk is replaced", 0.5)
-        for each in (here, there):
-            assert_items_are_whole(each)
-        assert "NEVER-WRITTEN" in str(client.scan(TableName="audit")["Items"])
-        wait_until(lambda: "NEVER-WRITTEN" in hot_keys(here), 120, "hot keys in the history", 1)
-        assert "\nencrypted under the master key" in quorate(here, "status")
-        assert any(tmp_path.rglob("*.blob"))
-    assert places_with(tmp_path, *VALUES, *READ_KEYS) == set()
-    assert places_with(tmp_path, *KEYS) == {"engine"}
 
 
 def test_a_plain_cluster_is_encrypted_while_it_serves_and_then_rotates_every_key(

@@ -1,0 +1,340 @@
+"""What the files of a cluster with default settings show, after marked keys have gone through every feature."""
+
+import json
+import os
+import re
+import shutil
+import sys
+import time
+from base64 import b64encode
+from contextlib import closing
+from hashlib import blake2b
+from pathlib import Path
+from typing import NamedTuple
+
+import grpc
+import pytest
+
+from quorate import dynamodb_pb2, dynamodb_pb2_grpc
+from runtime.access.secret_cipher import MasterKey
+from storagenode.encryption.disk_keys import DiskKeys
+from tests.cluster.encryption.operating import quorate
+from tests.cluster.harness import (
+    data_directory,
+    is_whole,
+    node_id,
+    split_partitions,
+    wait_until,
+)
+from tests.cluster.regions import THERE, running_regions
+from tests.support import dax, triggers, vectors
+from tests.support.keyed_tables import STREAM, back_up, keep_history, settled
+from tests.support.stored_bytes import found, key_forms, spellings, stored_records, traces
+
+pytestmark = pytest.mark.timeout(900)
+
+NODE = "storage-az1-0"
+TABLES = {"text": "S", "number": "N", "binary": "B"}
+FEATURES = (
+    *("put", "batch", "transaction", "statement", "grpc", "dax", "import", "items"),
+    *("deleted", "expired", "only read"),
+)
+KEPT = FEATURES[:6]
+"""The features whose items are in each table in the end."""
+VALUE, SORT_KEY, INDEX_SORT_KEY = "MARKED-VALUE", "MARKED-SORT-KEY", "MARKED-INDEX-SORT-KEY"
+
+
+def marked(kind, name):
+    """Return a value that nothing else has."""
+    digest = blake2b(name.encode(), digest_size=12).digest()
+    number = str(int.from_bytes(digest) | 1 << 95)
+    return {kind: {"S": f"{digest.hex()}@example.org", "N": number, "B": b"\0" + digest}[kind]}
+
+
+def key(table, feature):
+    return {"pk": marked(TABLES[table], feature), "sk": {"S": f"{SORT_KEY} {feature}"}}
+
+
+INDEXED = {name: marked(kind, name) for name, kind in (("by", "S"), ("n", "N"), ("b", "B"))}
+TENANT = marked("S", "tenant")
+PARTITION_KEYS = [
+    *(key(table, feature)["pk"] for table in TABLES for feature in FEATURES),
+    *INDEXED.values(),
+    tuple(INDEXED.values()),
+    TENANT,
+]
+
+
+def item(table, feature):
+    return {
+        **key(table, feature),
+        **INDEXED,
+        "tenant": TENANT,
+        "rank": {"S": INDEX_SORT_KEY},
+        "v": {"L": vectors.numbers([1, 2])},
+        "text": {
+            "S": f"{VALUE} " * (100 if feature != "put" else 1)
+        },  # large ones go to blob files
+        "expires": {"N": str(int(time.time()) + (-1 if feature == "expired" else 86_400))},
+    }
+
+
+def schema(partition, sort=()):
+    roles = (("HASH", partition), ("RANGE", sort))
+    return [{"AttributeName": name, "KeyType": role} for role, names in roles for name in names]
+
+
+def definition(name, attributes, sort=("sk",), **members):
+    return {
+        "TableName": name,
+        "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [
+            {"AttributeName": each, "AttributeType": kind} for each, kind in attributes.items()
+        ],
+        "KeySchema": schema(["pk"], sort),
+        **members,
+    }
+
+
+def index(name, partition, sort=()):
+    projection = {"ProjectionType": "ALL"}
+    return {"IndexName": name, "KeySchema": schema(partition, sort), "Projection": projection}
+
+
+def as_json(value):
+    return json.dumps(value, default=lambda data: b64encode(data).decode())
+
+
+def create_tables(client):
+    attributes = {"sk": "S", "rank": "S", "tenant": "S", "by": "S", "n": "N", "b": "B"}
+    indexes = [index(f"by-{name}", [name], ["rank"]) for name in INDEXED]
+    for name, kind in TABLES.items():
+        client.create_table(
+            **definition(name, {"pk": kind} | attributes, **STREAM),
+            GlobalSecondaryIndexes=[*indexes, index("by-all", INDEXED)],
+            LocalSecondaryIndexes=[index("local", ["pk"], ["rank"])],
+            VectorIndexes=[vectors.index(tenant="HASH")],
+            SSESpecification={"Enabled": name == "binary"},
+        )
+    for name in TABLES:
+        settled(client, name)
+        keep_history(client, name)
+        client.update_contributor_insights(TableName=name, ContributorInsightsAction="ENABLE")
+        client.update_time_to_live(
+            TableName=name, TimeToLiveSpecification={"Enabled": True, "AttributeName": "expires"}
+        )
+    client.update_table(TableName="text", ReplicaUpdates=[{"Create": {"RegionName": THERE}}])
+    settled(client, "text", timeout_s=120)
+
+
+def write_items(region):
+    client, cache = region.client(), dax.create_cluster(region.region_client("dax"))
+    for name in TABLES:
+        for feature in ("put", "deleted", "expired", "items"):
+            client.put_item(TableName=name, Item=item(name, feature))
+        client.delete_item(TableName=name, Key=key(name, "deleted"), ReturnValues="ALL_OLD")
+        client.batch_write_item(
+            RequestItems={name: [{"PutRequest": {"Item": item(name, "batch")}}]}
+        )
+        values = item(name, "statement")
+        members = ", ".join(f"'{each}': ?" for each in values)
+        client.execute_statement(
+            Statement=f'INSERT INTO "{name}" VALUE {{{members}}}', Parameters=list(values.values())
+        )
+        with grpc.insecure_channel(region.grpc) as channel:
+            request = dynamodb_pb2.PutItemRequest(table_name=name)
+            for attribute, value in (key(name, "grpc") | INDEXED).items():
+                ((kind, content),) = value.items()
+                setattr(request.item.attributes[attribute], kind.lower(), content)
+            dynamodb_pb2_grpc.DynamoDBStub(channel).PutItem(request, timeout=60)
+        with closing(dax.PythonClient(cache)) as cached:
+            request = {"TableName": name, "Item": item(name, "dax")}
+            assert not (outcome := cached.send("PutItem", as_json(request))).code, outcome
+        for _ in range(20):  # the hottest key
+            client.get_item(TableName=name, Key=key(name, "only read"))
+    client.transact_write_items(
+        TransactItems=[
+            {"Put": {"TableName": each, "Item": item(each, "transaction")}} for each in TABLES
+        ]
+    )
+
+
+def change_many_items(region):
+    """Run a job of `quorate items`. It stores its position, and the key of an item that it cannot change."""
+    client, request = region.client(), {"TableName": "text", "Key": key("text", "items")}
+    client.update_item(**request, AttributeUpdates={"visits": {"Value": {"S": "no number"}}})
+    flags = "--all-items", "--update-expression=ADD visits :one", "--yes"
+    values = '--expression-attribute-values={":one": {"N": "1"}}'
+    done = region.run("items", "update", "text", *flags, values, timeout_s=240)
+    assert done.returncode == 4, done.stdout + done.stderr
+    state = client.scan(TableName="quorate-items-state")["Items"]
+    assert key("text", "items")["pk"]["S"] in str(state)
+
+
+def fail_a_trigger(region):
+    """Have a function fail with the keys in its answer, until its records are given up."""
+    seen = []
+
+    def answer(event):
+        seen.append(text := json.dumps(event))
+        return 500, text.encode()
+
+    with triggers.http_function(answer) as url:
+        functions = region.region_client("lambda")
+        triggers.url_function(functions, url)
+        stream = settled(region.client(), "text")["LatestStreamArn"]
+        uuid = triggers.connect(functions, stream, MaximumRetryAttempts=0)
+        wait_until(lambda: "gave up" in region.run("triggers", uuid).stdout, 120, "given up", 1)
+    assert "@example.org" in seen[0]
+
+
+def load_tables(region, buckets):
+    client, source = region.client(), buckets / "files" / "in" / "items.json"
+    source.parent.mkdir(parents=True)
+    source.write_text(as_json({"Item": item("text", "import")}))
+    client.import_table(
+        S3BucketSource={"S3Bucket": "files", "S3KeyPrefix": "in/"},
+        InputFormat="DYNAMODB_JSON",
+        TableCreationParameters=definition("imported", {"pk": "S", "sk": "S"}),
+    )
+    client.restore_table_from_backup(TargetTableName="gone", BackupArn=back_up(client, "binary"))
+    client.restore_table_to_point_in_time(
+        SourceTableName="number", TargetTableName="restored", UseLatestRestorableTime=True
+    )
+    for name in ("imported", "gone", "restored"):
+        settled(client, name, timeout_s=180)
+        assert client.scan(TableName=name)["Items"]
+    client.delete_table(TableName="gone")
+    quorate(region, "backup", "all")
+
+
+def replace_a_disk(region):
+    lost = node_id(region, NODE)
+    region.kill(NODE)
+    shutil.rmtree(data_directory(region, NODE))
+    region.restart(NODE)
+    wait_until(lambda: is_whole(region, {lost}), 240, "the disk is replaced", 1)
+
+
+def has_hot_key(region, text):
+    client, now = region.client(), time.time()
+    rule = client.describe_contributor_insights(TableName="text")["ContributorInsightsRuleList"][0]
+    report = region.region_client("cloudwatch").get_insight_rule_report(
+        RuleName=rule, StartTime=now - 1800, EndTime=now + 60, Period=60
+    )
+    return text in str(report)
+
+
+def assert_all_is_stored(here, there):
+    def sort_keys(region, name, **members):
+        items = region.client().scan(TableName=name, **members)["Items"]
+        return {each["sk"]["S"].removeprefix(f"{SORT_KEY} ") for each in items}
+
+    for region, name in (*((here, name) for name in TABLES), (there, "text")):
+        for members in ({}, *({"IndexName": f"by-{each}"} for each in (*INDEXED, "all"))):
+            lacks = {"grpc"} if members.get("IndexName", "by-all") != "by-all" else set()
+            wanted = {*KEPT, "items"} - lacks
+            wait_until(
+                lambda r=region, n=name, m=members, w=wanted: sort_keys(r, n, **m) == w,
+                120,
+                f"all items of {name} {members}, and no expired one",
+                0.5,
+            )
+    request = vectors.search([1, 2], {"tenant": TENANT["S"]}, TableName="text")
+    assert vectors.keys(here.client().search_vectors(**request))
+    only_read = key("text", "only read")["pk"]["S"]
+    assert only_read in str(here.client().scan(TableName="audit")["Items"])
+    wait_until(lambda: has_hot_key(here, only_read), 120, "hot keys in the history", 1)
+
+
+class Stolen(NamedTuple):
+    """The folder with all that two stopped regions have written, and what their engines hold.
+
+    Attributes:
+        records: Each key of an engine, its value as it is stored, and that value under the node key decrypted.
+    """
+
+    folder: Path
+    records: list[tuple[bytes, bytes, bytes | None]]
+
+    def places(self, wanted):
+        """Return the kinds of files that show one of these traces."""
+        pattern = r"^.*?/storage-[^/]+/|names/|\d+"
+        return {re.sub(pattern, "", name) for name in found(self.folder, wanted)}
+
+    def secrets(self):
+        rows = b"".join(plain for key, _, plain in self.records if plain and key[:1] == b"d")
+        return {
+            bytes.fromhex(each.decode()) for each in re.findall(rb'"secret":{"S":"(\w{64})"', rows)
+        }
+
+
+@pytest.fixture(scope="module")
+def stolen(tmp_path_factory):
+    folder, buckets = tmp_path_factory.mktemp("disks"), tmp_path_factory.mktemp("buckets")
+    flags = (
+        *("--no-restart", f"--buckets={buckets}", f"--dax-ports={dax.first_of_free_ports(2)}"),
+        *("--audit=table:audit", f"--audit-items={','.join(TABLES)}"),
+    )
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("TMPDIR", "XDG_STATE_HOME"):
+            (folder / name).mkdir()
+            patch.setenv(name, str(folder / name))
+        patch.setenv("QUORATE_BLOBS_FROM_MB", "0")
+        with running_regions(folder, flags=flags) as (here, there):
+            for each in (here, there):
+                each.client().create_table(**definition("audit", {"pk": "S", "sk": "S"}))
+            create_tables(here.client())
+            write_items(here)
+            change_many_items(here)
+            fail_a_trigger(here)
+            assert split_partitions(here, "text")
+            load_tables(here, buckets)
+            replace_a_disk(here)
+            assert_all_is_stored(here, there)
+    masters = [MasterKey.from_text(each.read_text().strip()) for each in folder.rglob("master.key")]
+    records = []
+    for file in folder.glob("*/storage-*/keys"):
+        decrypt = DiskKeys(
+            file.read_bytes(), sys.exit, lambda: masters, os.urandom
+        ).cipher.decrypt_block
+        records += [
+            (*each, decrypt(each[1], each[0])) for each in stored_records(file.with_name("engine"))
+        ]
+    return Stolen(folder, records)
+
+
+def test_no_file_shows_a_partition_key_or_confirms_a_guess_of_one(stolen):
+    assert found(stolen.folder, traces(*PARTITION_KEYS)) == {}
+
+
+def test_no_file_shows_a_value_or_the_secret_of_a_table(stolen):
+    secrets = stolen.secrets()
+    # These are the secrets: each marked key is stored under its digest with one of them.
+    keys = b"".join(key for key, _, _ in stolen.records)
+    for name in TABLES:
+        raw = b"\0\0" + key_forms(key(name, "put")["pk"])[0]
+        assert any(blake2b(raw, key=each, digest_size=16).digest()[:8] in keys for each in secrets)
+    wanted = [trace for each in (*secrets, VALUE.encode()) for trace in spellings(each)]
+    assert found(stolen.folder, wanted) == {}
+
+
+def test_no_file_shows_the_digest_of_a_transaction(stolen):
+    """It has no secret, so it would confirm a guess of the request, and of the keys in it."""
+    digests = {(plain or value)[:16] for key, value, plain in stolen.records if key[:1] == b"k"}
+    assert (digests := {each for each in digests if len(set(each)) > 8})  # the others are constants
+    assert found(stolen.folder, digests) == {}
+
+
+def test_sort_keys_are_readable_in_the_engines_and_nowhere_else(stolen):
+    """This is what the manual says. It also shows that the search has read the marked records."""
+    for text in (SORT_KEY, INDEX_SORT_KEY):
+        places = stolen.places(spellings(text.encode()))
+        assert {"engine/.ldb", "engine/blobs/.blob"} <= places
+        assert {each.partition("/")[0] for each in places} == {"engine"}
+    kinds = {key[:1] for key, _, _ in stolen.records if SORT_KEY.encode() in key}
+    assert kinds == {b"d", b"e", b"h", b"k"}  # items, expiries, tombstones, tokens
+    assert any(key[:1] == b"f" for key, _, _ in stolen.records)  # change feeds
+    stored = (f"backups/**/{each}/*/*" for each in ("changes", "parts", "clusters"))
+    for pattern in ("*/storage-*/log/*.raftlog", *stored, "log"):
+        assert any(each.read_bytes().strip(b"\0") for each in stolen.folder.glob(pattern)), pattern
