@@ -22,7 +22,7 @@ from datamodel.items.stored_items import LockedRecord
 from runtime.access.secret_cipher import DecryptionError
 from runtime.encryption.key_pairs import data_key, new_data_key
 from storagenode.encryption.inventory import Protection, kinds_with
-from storagenode.engines.engine import DATA, Mutation
+from storagenode.engines.engine import DATA, TOKENS, Mutation
 from storagenode.feed.records import decode_feed_record
 
 if TYPE_CHECKING:
@@ -35,13 +35,15 @@ NODE_MARK: Final = b"\xc1N"
 TABLE_MARK: Final = b"\xc1T"
 ENCRYPTED_KINDS: Final = kinds_with(Protection.RECORD, Protection.NODE_KEY)
 """The first bytes of the engine keys whose values are encrypted."""
-_RECORD_KINDS: Final = kinds_with(Protection.RECORD)
+RECORD_KINDS: Final = kinds_with(Protection.RECORD)
+"""Those of them whose values may be under a table key."""
 
 # Offsets into the two formats above. A head ends at `_HEAD`, and the ciphertext begins at `_BODY`. The first
 # `_TABLE_NAME` bytes name a table key, whichever ephemeral key follows.
 _NONCE_SIZE: Final = 12
 _NODE_HEAD: Final = 4
 _NODE_BODY: Final = _NODE_HEAD + _NONCE_SIZE
+_NODE_VALUE_MIN: Final = _NODE_BODY + 16  # with its tag; a plain token's record is shorter
 _TABLE_NAME: Final = 10
 _TABLE_HEAD: Final = _TABLE_NAME + 32
 _TABLE_BODY: Final = _TABLE_HEAD + _NONCE_SIZE
@@ -144,7 +146,7 @@ class DiskCipher:
 
         `record` is plain, or comes from another node's `export` and is still under a table key.
         """
-        if self._writers and key[0] in _RECORD_KINDS:
+        if self._writers and key[0] in RECORD_KINDS:
             if record.startswith(TABLE_MARK):
                 # The sender may have used an older table key, so encrypt the record anew. If this node cannot
                 # read it, it is stored as it came.
@@ -203,13 +205,13 @@ class DiskCipher:
             if (aes := self._node_keys.get(value[:_NODE_HEAD])) is not None:
                 return aes.decrypt(value[_NODE_HEAD:_NODE_BODY], value[_NODE_BODY:], key)
             if (aes := self._readers.get(value[:_TABLE_HEAD])) is None:
-                if not value.startswith(TABLE_MARK) or key[0] not in ENCRYPTED_KINDS:
+                if not value.startswith(TABLE_MARK) or key[0] not in RECORD_KINDS:
                     return _plain(key, value, allows_plain)
                 aes = self._reader(key, value)
             return aes.decrypt(value[_TABLE_HEAD:_TABLE_BODY], value[_TABLE_BODY:-4], key)
         except self._failures:
-            if key[0] not in ENCRYPTED_KINDS:
-                return value  # a digest, which may begin with anything
+            if not _may_be_encrypted(key, value):
+                return value
             raise Corruption("encrypted record", "its tag", "another") from None
 
     def _reader(self, key: bytes, value: bytes) -> "AESGCM":
@@ -237,7 +239,7 @@ class DiskCipher:
 
     def can_import(self, key: bytes, value: bytes) -> bool:
         """Whether a value of `export` is plain, or under a table key that this node has been given."""
-        is_plain = not value.startswith(TABLE_MARK) or key[0] not in ENCRYPTED_KINDS
+        is_plain = not value.startswith(TABLE_MARK) or key[0] not in RECORD_KINDS
         return is_plain or value[:_TABLE_NAME] in self._secrets
 
     def convert(self, key: bytes, value: bytes) -> bytes | None:
@@ -251,10 +253,15 @@ PLAIN: Final = DiskCipher()
 """The cipher of a node that never gets a key."""
 
 
+def _may_be_encrypted(key: bytes, value: bytes) -> bool:
+    """Whether a mark at the start of a value counts. A plain token's record is a digest, which may begin alike."""
+    return len(value) >= _NODE_VALUE_MIN if key.startswith(TOKENS) else key[0] in ENCRYPTED_KINDS
+
+
 def _plain(key: bytes, value: bytes, allows_plain: bool) -> bytes:
     """Return a value that no known key has encrypted. Raises `Corruption` if it ought to be encrypted."""
-    has_unknown_key = key[0] in ENCRYPTED_KINDS and value.startswith(NODE_MARK)
-    if has_unknown_key or (key[0] in _RECORD_KINDS and not allows_plain):
+    has_unknown_key = value.startswith(NODE_MARK) and _may_be_encrypted(key, value)
+    if has_unknown_key or (key[0] in RECORD_KINDS and not allows_plain):
         raise Corruption("encrypted record", "one of this node's keys", "none")
     return value
 

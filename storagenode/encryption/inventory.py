@@ -1,7 +1,11 @@
 """Declares, for all that a storage node stores, whether it is encrypted.
 
 Each kind of engine key and each entry of a data directory has a line here, and a test fails for one that has none.
-Whatever can hold an item's attributes must be encrypted. The cipher and the conversion follow `KEY_KINDS`.
+Whatever can hold an item's attributes, or confirm a guess of one, must be encrypted. The cipher and the conversion
+follow `KEY_KINDS`.
+
+The engine's keys are never encrypted. They have a keyed digest in place of each partition key, but sort keys as
+they are (`datamodel.items.key_encoding`). LevelDB's `LOG` and manifest, and the indexes of blob files, repeat them.
 """
 
 from enum import Enum
@@ -17,7 +21,7 @@ class Protection(Enum):
     NODE_KEY = "under the node key"
     MASTER_KEY = "its secrets are under the master key, or under a KMS key"
     BY_KIND = "keys are plain, and each value is as `KEY_KINDS` says"
-    PLAIN = "plain, because it holds no attribute of an item but its key"
+    PLAIN = "plain, because it shows no more of an item than the engine's keys do"
 
 
 class Stored(NamedTuple):
@@ -35,7 +39,8 @@ KEY_KINDS: Final = {
     engine.TOMBSTONES: Stored(Protection.PLAIN, "the time of a deletion"),
     engine.INSTALLING: Stored(Protection.PLAIN, "the guard of a copy's note"),
     engine.COPYING: Stored(Protection.NODE_KEY, "a copy's position, and at its end a checkpoint"),
-    engine.TOKENS: Stored(Protection.PLAIN, "the digest of a transaction's request"),
+    # The digest has no secret, so it would confirm a guess of the request, and of the keys in it.
+    engine.TOKENS: Stored(Protection.NODE_KEY, "the digest of a transaction's request"),
     engine.BLOB_FILES: Stored(Protection.PLAIN, "a blob file's size and range of keys"),
     engine.REMOVING: Stored(Protection.PLAIN, "a range of keys"),
     engine.SPARE: Stored(Protection.PLAIN, "a range of keys"),

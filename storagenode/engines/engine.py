@@ -428,7 +428,8 @@ def token_range(generation: int, start: bytes, end: bytes) -> tuple[bytes, bytes
 def token_generations(view: View) -> list[int]:
     """Return the generations in which any partition may have tokens, and perhaps some with only deleted ones."""
     found: list[int] = []
-    with closing(view.walk(TOKENS, TOKENS + b"\xff" * _TOKEN.size)) as cursor:
+    # No value is decrypted, so a damaged one does not keep its replica from being replaced.
+    with closing(view.sizes(TOKENS, TOKENS + b"\xff" * _TOKEN.size)) as cursor:
         for key, _ in cursor:
             found.append(_TOKEN.unpack_from(key)[1])
             cursor.skip_to(_TOKEN.pack(TOKENS, found[-1] + 1))

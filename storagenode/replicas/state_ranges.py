@@ -2,7 +2,7 @@
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import check_record, open_feed_record
-from storagenode.encryption.cipher import ENCRYPTED_KINDS, TABLE_MARK, check_table_value
+from storagenode.encryption.cipher import RECORD_KINDS, TABLE_MARK, check_table_value
 from storagenode.engines.engine import (
     DATA,
     EXPIRY,
@@ -65,7 +65,7 @@ def check_state_record(key: bytes, value: bytes) -> None:
     Raises:
         Corruption: It is damaged.
     """
-    if value.startswith(TABLE_MARK) and key[0] in ENCRYPTED_KINDS:
+    if value.startswith(TABLE_MARK) and key[0] in RECORD_KINDS:
         check_table_value(key, value)
     elif key.startswith(DATA):
         check_record(value, "item")

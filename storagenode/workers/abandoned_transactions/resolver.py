@@ -321,7 +321,7 @@ class TransactionResolver:
             self._tokens.at(group, self._generations[group][1] + self._generation_s)
 
     def _may_have_tokens(self, replica: Replica, generation: int) -> bool:
-        cursor = self._engine.walk(*token_range(generation, replica.start, replica.end))
+        cursor = self._engine.sizes(*token_range(generation, replica.start, replica.end))
         with closing(cursor):
             return next(cursor, None) is not None
 

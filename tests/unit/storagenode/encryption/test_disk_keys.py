@@ -13,10 +13,13 @@ from proto.wire.key_messages import KeyOrder, TableOrder
 from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.key_pairs import public_key
 from storagenode.data_directory import DamagedDirectory
+from storagenode.encryption.cipher import NODE_MARK
 from storagenode.encryption.disk_keys import DiskKeys, MasterKeyMissing
 from storagenode.encryption.engine import EncryptingEngine
-from storagenode.engines.engine import DATA, TOKENS
+from storagenode.engines.engine import DATA, token_generations, token_key
 from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.replicas.state_ranges import check_state_record
+from storagenode.transactions.transaction_state import token_record
 
 OLD, NEW = MasterKey.from_text("old"), MasterKey.from_text("new")
 KEYED, OTHER = (DATA + table_range(table_id)[0] + b"item" for table_id in (300, 301))
@@ -77,10 +80,25 @@ def test_a_value_that_is_changed_moved_or_plain_is_damage(keys, key, is_locked):
     assert_damaged(keys.cipher, key, RECORD)
 
 
-def test_a_digest_may_look_like_an_encrypted_value(keys):
-    for key in (KEYED, OTHER):
-        value = keys.cipher.encrypt(key, RECORD)
-        assert keys.cipher.decrypt(TOKENS + b"x", value, False) == value
+def test_a_plain_token_of_an_earlier_release_may_begin_like_an_encrypted_value(keys):
+    cipher, key = keys.cipher, token_key(1, b"anchor", b"token")
+    for head in (cipher.encrypt(KEYED, RECORD), cipher.node_head, NODE_MARK + b"\xff\xff"):
+        record = token_record(head[:16].ljust(16))
+        for value in (record, cipher.encrypt(key, record)):
+            assert cipher.decrypt(key, value, False) == record
+            assert cipher.decrypt_all([(key, value)], cipher.decrypt, False) == [(key, record)]
+            assert cipher.export(key, value, False) == record
+        assert cipher.can_import(key, record)
+        check_state_record(key, record)
+
+
+def test_a_damaged_token_is_reported_to_its_reader_and_can_still_be_removed(keys):
+    engine, key = EncryptingEngine(MemoryEngine(), keys.cipher), token_key(7, b"anchor", b"token")
+    engine.write([(key, token_record(bytes(16)))])
+    engine.stored.write([(key, engine.stored.get(key)[:-1])])
+    with pytest.raises(Corruption):
+        engine.get(key)
+    assert token_generations(engine) == [7]
 
 
 def test_after_a_start_a_table_can_be_written_and_copied_before_it_can_be_read(disk, keys):
@@ -150,15 +168,15 @@ def test_lists_are_encrypted_and_read_as_single_records_are(disk, has_table_key)
     if has_table_key:
         keys.apply(order(FIRST), ())
     engine = EncryptingEngine(MemoryEngine(), keys.cipher)
-    # A token's digest is stored as it is, and may look like an encrypted value.
-    pairs = [(KEYED, RECORD), (OTHER, RECORD), (b"e", b""), (b"k", keys.cipher.node_head * 8)]
+    # A tombstone is stored as it is, and may look like an encrypted value.
+    pairs = [(KEYED, RECORD), (OTHER, RECORD), (b"e", b""), (b"h", keys.cipher.node_head * 8)]
     engine.write(pairs)
     first, second = map(engine.stored.get, (KEYED, OTHER))
     assert b"marked" not in first + second
     assert first[:16] != second[:16], "each has its own nonce"
     assert list(engine.walk(b"a", b"z")) == pairs
     for view in (engine, engine.snapshot_to_send()):
-        for end in (b"k", b"z"):
+        for end in (b"h", b"z"):
             assert view.walk(b"a", end).take(9, 9999).records == list(view.walk(b"a", end))
     for wrong in (first, RECORD):
         engine.stored.write([(OTHER, wrong)])
