@@ -232,6 +232,8 @@ class BackupJobs:
             and not table.key_refusal
             and has_own_items(table)
         }
+        if any(table.converts_to and table.is_fenced for table in tables.values()):
+            raise Waits("a table is paused for the conversion of its keys")
         parts = {each.table_id: each for each in parts_of(view, row)}
         writes = [[_deletion(part)] for table_id, part in parts.items() if table_id not in tables]
         writes += [

@@ -30,6 +30,7 @@ from admin.control.tables.partitions import PartitionLifecycle
 from catalog.global_tables.key_secrets import unready_regions, wanted_secret
 from catalog.job_kinds import BULK_PUT, DELETE_TABLE, Step
 from catalog.rows import JobRow
+from catalog.strong_tables.archives import why_fence_must_wait
 from catalog.strong_tables.conversions import why_unsettled, with_fence
 from catalog.tables.key_conversions import COPY_ID, hidden_name, why_copy_is_useless
 from catalog.tables.table_descriptions import TableDescription
@@ -134,6 +135,10 @@ class KeyConversionJobs:
                 return handover.job
             bulk_put = BULK_PUT.job_id(job.table_id)
             if _why_unsettled(fenced, await self._catalog.fetch(JobRow, bulk_put)):
+                return handover.job
+            # A backup may have begun just before the fence, and could never end behind it. None begins later.
+            await self._catalog.catch_up()
+            if why_fence_must_wait(self._catalog.view, fenced, job.created_ms):
                 return handover.job
             now_ms = self._around.now_ms()
             jobs: list[RowWrite] = []

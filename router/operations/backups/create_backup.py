@@ -15,6 +15,7 @@ from catalog.json_rows import table_text
 from catalog.strong_tables.archives import check_is_not_converting
 from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.backups import CreateBackupInput
+from datamodel.errors import ServiceUnavailableError
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive, fetch_call_us
 from router.operations.backups.holders import change_either_catalog
@@ -35,6 +36,8 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
             raise no_such_table(name)
         check_is_accessible(table.encryption)
         check_is_not_converting(table)
+        if table.converts_to and table.is_fenced:
+            raise ServiceUnavailableError(f"Table {name} is paused for the conversion of its keys")
         at_us = await fetch_call_us(table, call)
         cluster, table = await services.tables.fetch_location(table, left_s(call))
         check_is_not_converting(table)

@@ -23,7 +23,6 @@ from cli.main import build_parser
 from datamodel.limits import GLOBAL_INDEXES_MAX
 from proto.admin_pb2 import ConvertKeysRequest
 from router.paging import converted_order
-from router.tables import management
 from runtime.cluster.catalog import WriteConflict
 from runtime.cluster.catalog_view import CatalogView
 from services.triggers.destinations import ALIVE_MAX, LISTED_MAX
@@ -42,15 +41,11 @@ from tests.local.encryption.keyed import keyed
 from tests.simulation.patching import mutated
 from tests.support import triggers
 from tests.support.keyed_tables import back_up, definition, settled
+from tests.support.plain_keys import plain_keys
 
 ARN = f"arn:aws:dynamodb:{HERE}:{ACCOUNT}:table/orders"
 POLICY = policy(Resource=ARN, Principal={"AWS": ACCOUNT})
 G = {"g": {"S": "x"}}
-
-
-def plain_keys():
-    """Let new tables have plain keys, as those of earlier releases do."""
-    return mutated([(management, "new_secret", lambda *_, **__: b"")])
 
 
 async def convert(cluster, *arguments, err=None):
