@@ -173,7 +173,6 @@ class Copier:
         items, end = await self._target.scan(progress.scan_from)
         deletions = [Action(DELETE, self._target.keyspace + item.key, b"{}") for item in items]
         await self._target.write(deletions, self._next_batch())
-        # Probe: a copy empties its target.
         self.progress = replace(begun(reports, sweeps=end is not None), scan_from=end or b"")
         self.reports = reports
 

@@ -70,7 +70,6 @@ class KeyConversionJobs:
         assert table is not None, "the job would be given up"
         assert copy is not None, "the job would be given up"
         if job.step == Step.FENCE or table.is_fenced:
-            # Probe: a key conversion finds the fence of an earlier attempt.
             lifted = self._around.with_rules(with_fence(table, is_fenced=False))
             return await self._around.advance(job, Step.COPY, lifted)
         if not copy.is_opened:
@@ -89,7 +88,6 @@ class KeyConversionJobs:
                 raise NotYet(reason)
             return await self._hand_over(job, table, copy)
         except CopyIsSpoilt:
-            # Probe: the copy of a replica is thrown away.
             if (
                 (stored := await self._catalog.fetch(JobRow, job.job_id))
                 and stored.args[COPY_ID] == copy.table_id
@@ -193,7 +191,6 @@ class KeyConversionJobs:
         if await self._catalog.fetch(JobRow, DELETE_TABLE.job_id(job.table_id)) is not None:
             raise Waits("its old partitions are being closed")
         if rows := await self._catalog.fetch_partitions(job.table_id):
-            # Probe: the old partitions of a key conversion stay for their stream.
             await self._partitions.empty(rows)
         if reason := await why_not_erased(self._nodes, self._catalog.view, job.table_id):
             raise Waits(reason)

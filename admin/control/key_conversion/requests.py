@@ -7,6 +7,7 @@ from admin.control.tables.partitions import placing_args
 from catalog.global_tables.key_secrets import is_changing_keys, why_no_proposal
 from catalog.job_kinds import CONVERT_KEYS, CREATE_TABLE, DELETE_TABLE, Step
 from catalog.jobs import rules_job
+from catalog.row_kinds import Row
 from catalog.rows import JobRow, SettingRow
 from catalog.strong_tables.conversions import conversion_job, why_unsettled
 from catalog.tables.key_conversions import COPY_ID, copy_row, with_copy
@@ -78,7 +79,7 @@ def starting_writes(
     creating = CREATE_TABLE.new((copy.table_id,), copy.name, copy.table_id, now_ms, args)
     recording = with_copy(table, copy.table_id)
     job = replace(conversion_job(CONVERT_KEYS, recording, now_ms), args={COPY_ID: copy.table_id})
-    rows = (copy, creating, rules_job(recording, now_ms), job)
+    rows: tuple[Row, ...] = (copy, creating, rules_job(recording, now_ms), job)
     return [update(recording), *map(insert, rows), *count]
 
 

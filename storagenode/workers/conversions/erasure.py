@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from datamodel.items.key_encoding import table_range
-from raft.group import GroupId
+from raft.group import GroupId, ReplicaId
 from storagenode.engines.engine import (
     EXPIRY,
     FEED,
@@ -45,7 +45,7 @@ _SHARED_RANGES: Final = ((EXPIRY, FEED), (TOMBSTONES, END))
 class _Erasure:
     """One table's erasure. It speaks for the replicas in `states`: by group, replica id and number of copies."""
 
-    states: set[tuple[int, int, int]]
+    states: set[tuple[GroupId, ReplicaId, int]]
     is_done: bool = False
 
 

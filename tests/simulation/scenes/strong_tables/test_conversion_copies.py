@@ -90,10 +90,10 @@ def test_a_target_that_lacks_items_is_not_committed_but_compared_anew():
     with converting() as work:
         regions, write, lost = work.regions, Side.write, []
 
-        async def losing_one(side, actions, batch):
+        async def losing_one(side, actions, *rest):
             if not lost and actions:
                 lost.append(actions.pop())
-            await write(side, actions, batch)
+            await write(side, actions, *rest)
 
         with mock.patch.object(Side, "write", losing_one):
             regions.make_strong(TABLE, A, wait=False)
