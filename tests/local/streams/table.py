@@ -3,11 +3,16 @@
 from contextlib import asynccontextmanager
 from unittest import mock
 
+from datamodel.items.key_encoding import SECRET_SIZE
 from proto import admin_pb2
+from router.tables import management
 from storagenode.replicas.leading.feed import LeaderFeed
 from tests.local.database import HERE, STREAM, started
 
 HOUR_S = 3600
+SECRET = (41).to_bytes(SECRET_SIZE)
+"""With it, the keys 0 to 2 are in the upper half of the hashes, and `IN_LOWER_HALF` is not."""
+IN_LOWER_HALF = 6
 
 
 def keys_in(records):
@@ -80,5 +85,6 @@ class StreamedTable:
 async def streamed_table(partitions=1, *flags):
     async with started(*flags) as database:
         tags = [{"Key": "quorate:partitions", "Value": str(partitions)}]
-        made = await database.create(Tags=tags, **STREAM)
+        with mock.patch.object(management, "new_secret", return_value=SECRET):
+            made = await database.create(Tags=tags, **STREAM)
         yield StreamedTable(database, made["LatestStreamArn"])

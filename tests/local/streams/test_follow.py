@@ -11,9 +11,7 @@ from proto.dynamodb_pb2_grpc import DynamoDBStub
 from router.streams import shared_reader
 from router.transports.grpc_server import serve_grpc
 from tests.local.database import HERE, on_loop
-from tests.local.streams.table import HOUR_S, streamed_table
-
-IN_LOWER_HALF = 6
+from tests.local.streams.table import HOUR_S, IN_LOWER_HALF, streamed_table
 
 
 class Client:

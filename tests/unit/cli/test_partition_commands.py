@@ -9,6 +9,7 @@ import pytest
 
 from admin.admin_api import AdminApi, AdminServer
 from cli import main as cli
+from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema, encode_key
 from proto import control_pb2
 from tests.unit.admin.harness import TABLE, index, run
@@ -126,15 +127,17 @@ def test_top(capsys):
         assert await quorate("top", "--once") == 0
         assert capsys.readouterr().out == "nothing is being read or written\n"
         (first, second) = control.catalog.view.partitions(256).rows
-        keys = [
-            encode_key(256, KeySchema("pk", "S"), {"pk": {"S": name}}) for name in ("hot", "warm")
-        ]
+        keys = [{"pk": {"S": name}} for name in ("hot", "warm")]
         for number, open_ in enumerate(control.nodes.replicas.values()):
             for row, units in ((first, 10.0), (second, 300.0)):
                 open_[row.group].read_units_s = units
             # Each replica sees its own part of the reads.
             open_[second.group].hot_keys.extend(
-                control_pb2.HotKey(key=key, share=share)
+                control_pb2.HotKey(
+                    key=encode_key(256, KeySchema("pk", "S"), key),
+                    share=share,
+                    attributes=encode_item(key),
+                )
                 for key, share in zip(keys, (0.5, 0.3 if number else 0.0), strict=True)
             )
             open_[second.group].hot_partition_keys.extend(open_[second.group].hot_keys)
