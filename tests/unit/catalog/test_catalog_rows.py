@@ -144,12 +144,12 @@ def test_a_damaged_row_is_an_error(item):
 
 def test_a_row_for_newer_releases_is_left_alone():
     """Whatever it holds: it is neither damaged nor taken for what an older release would make of it."""
-    newer = {"format": {"N": "4"}}
+    newer = {"format": {"N": "5"}}
     for item in (
         stored_rows.row_item(NODE) | newer,
         {"pk": {"S": "partition#9"}, "sk": {"S": "x"}} | newer,
     ):
-        with pytest.raises(rows.NewerRow, match="has format 4"):
+        with pytest.raises(rows.NewerRow, match="has format 5"):
             stored_rows.parse_row(item)
     assert stored_rows.parse_row(stored_rows.row_item(NODE) | {"format": {"N": "1"}}) == NODE
     assert stored_rows.parse_row({"pk": {"S": "later"}, "sk": {"S": "x"}} | newer) is None

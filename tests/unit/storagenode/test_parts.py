@@ -78,8 +78,8 @@ def test_bytes_that_are_nothing_are_refused(decode, data):
 
 
 def test_versions_of_the_future_are_refused():
-    with pytest.raises(UnknownFormat, match="version 3"):
-        decode_entry(encode_entry(Entry(3, 0, 0, 0, 0, [])))
+    with pytest.raises(UnknownFormat, match="version 4"):
+        decode_entry(encode_entry(Entry(4, 0, 0, 0, 0, [])))
     with pytest.raises(UnknownFormat, match="version 9"):
         decode_state(encode_state(msgspec.structs.replace(fresh_state(), version=9)))
 
