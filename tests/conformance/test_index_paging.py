@@ -100,12 +100,14 @@ def test_a_start_key_of_another_segment(transport: Transport, table: str) -> Non
             **more,
         }
 
-    theirs = ask(transport, "Scan", **scan(1, Limit=1, ConsistentRead=True))["LastEvaluatedKey"]
-    outcome = transport.send("Scan", json.dumps(scan(0, ExclusiveStartKey=theirs)))
+    firsts = [ask(transport, "Scan", **scan(each, Limit=1, ConsistentRead=True)) for each in (0, 1)]
+    other = 0 if firsts[1]["Count"] else 1  # all partition keys may lie in one half
+    theirs = firsts[1 - other]["LastEvaluatedKey"]
+    outcome = transport.send("Scan", json.dumps(scan(other, ExclusiveStartKey=theirs)))
     assert (outcome.code, outcome.message) == (
         "ValidationException",
         "The provided starting key is invalid: Invalid ExclusiveStartKey. Please use "
-        "ExclusiveStartKey with correct Segment. TotalSegments: 2 Segment: 0",
+        f"ExclusiveStartKey with correct Segment. TotalSegments: 2 Segment: {other}",
     )
 
 

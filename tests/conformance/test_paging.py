@@ -94,27 +94,20 @@ def test_segments_divide_the_table(http_transport: Transport, table: str, total:
 
 
 def test_a_start_key_of_another_segment(http_transport: Transport, table: str) -> None:
-    by_segment = [
-        items_of(
-            pages(
-                http_transport, "Scan", TableName=table, Segment=segment, TotalSegments=2,
-                ConsistentRead=True,
-            )
-        )
-        for segment in (0, 1)
-    ]  # fmt: skip
-    assert all(by_segment), "ten partition keys in one half of the hashes"
-    start = {name: by_segment[1][0][name] for name in ("pk", "sk")}
+    scan = {"TableName": table, "TotalSegments": 2, "ConsistentRead": True}
+    by_segment = [items_of(pages(http_transport, "Scan", Segment=each, **scan)) for each in (0, 1)]
+    other = 0 if by_segment[1] else 1  # all partition keys may lie in one half
+    start = {name: by_segment[1 - other][0][name] for name in ("pk", "sk")}
     outcome = http_transport.send(
         "Scan",
         json.dumps(
-            {"TableName": table, "Segment": 0, "TotalSegments": 2, "ExclusiveStartKey": start}
+            {"TableName": table, "Segment": other, "TotalSegments": 2, "ExclusiveStartKey": start}
         ),
     )
     assert (outcome.code, outcome.message) == (
         "ValidationException",
         "The provided starting key is invalid: Invalid ExclusiveStartKey. Please use "
-        "ExclusiveStartKey with correct Segment. TotalSegments: 2 Segment: 0",
+        f"ExclusiveStartKey with correct Segment. TotalSegments: 2 Segment: {other}",
     )
 
 

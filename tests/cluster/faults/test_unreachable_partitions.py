@@ -6,6 +6,7 @@ of throttling).
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import chain, count, filterfalse, islice
 from typing import Any
 
 import pytest
@@ -90,13 +91,17 @@ def test_batches_give_back_exactly_what_is_unreachable(cluster_of_six: LocalClus
         30,
         "table active",
     )
-    numbers, schema = list(range(40)), stored_schema(cluster, TABLE)
+    schema = stored_schema(cluster, TABLE)
     lost = [partition for partition in partitions(cluster) if is_lost(partition)]
     assert 0 < len(lost) < PARTITIONS, "the table lies on lost and on other nodes"
-    gone = [n for n in numbers if any(lies_in(n, schema, partition) for partition in lost)]
-    reachable = set(numbers) - set(gone)
-    assert gone
-    assert reachable
+
+    def is_gone(number: int) -> bool:
+        return any(lies_in(number, schema, partition) for partition in lost)
+
+    gone, reachable = (
+        list(islice(choose(is_gone, count()), 20)) for choose in (filter, filterfalse)
+    )
+    numbers = list(chain.from_iterable(zip(gone, reachable, strict=True)))
     client = cluster.client(read_timeout=30)
     put_all(client, numbers, "before")
 

@@ -7,15 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from admin.control.jobs import NotYet
+from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.upgrades import RUNS_IN_A_ROW, UpgradeReconciler, are_upgraded
 from catalog.rows import DRAINED_NODES, UPGRADING, NodeRow, SettingRow, setting_key
 from catalog.stored_rows import row_key
 from proto.wire.features import KEYED_DIGESTS, TIMED_SHARD_IDS
 from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.new_tables import new_secret, why_no_secrets
+from runtime.cluster.new_tables import new_secret, why_no_secrets, with_secret
 from runtime.inspection.asking import Process
 from storagenode.joining.registration import register
-from tests.unit.admin.harness import run
+from tests.unit.admin.harness import CREATE, TABLE, run
 from tests.unit.catalog_fakes import FakeCluster
 
 NODE = NodeRow("x.1", "x", "az1", "h:1")
@@ -95,5 +97,16 @@ def test_the_upgrade_ends_after_several_looks_in_a_row_without_an_older_process(
         assert not await is_over_after(RUNS_IN_A_ROW - 1, NEW)
         assert await is_over_after(1, NEW)
         assert not upgrade.has_work
+
+    run(scenario)
+
+
+def test_a_table_with_a_secret_is_not_placed_while_a_node_is_old():
+    async def scenario(control):
+        control.ask(OLD_NODE)
+        await control.until(lambda view: "x.1" in view.nodes)
+        partitions = PartitionLifecycle(control.catalog, control.cluster, control.nodes)
+        with pytest.raises(NotYet, match="storage node x must be upgraded first"):
+            await partitions.place_next(CREATE, with_secret(TABLE, b"s" * 32), {0: 1}, "open")
 
     run(scenario)
