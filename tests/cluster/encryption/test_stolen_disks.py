@@ -57,6 +57,7 @@ def key(table, feature):
 
 INDEXED = {name: marked(kind, name) for name, kind in (("by", "S"), ("n", "N"), ("b", "B"))}
 TENANT = marked("S", "tenant")
+INVERTED, TOKEN = marked("S", "an index's sort key"), "MARKED-TOKEN"
 PARTITION_KEYS = [
     *(key(table, feature)["pk"] for table in TABLES for feature in FEATURES),
     *INDEXED.values(),
@@ -116,6 +117,13 @@ def create_tables(client):
             VectorIndexes=[vectors.index(tenant="HASH")],
             SSESpecification={"Enabled": name == "binary"},
         )
+    client.create_table(
+        **definition("inverted", {"pk": "S", "sk": "S"}),
+        GlobalSecondaryIndexes=[index("inverted", ["sk"], ["pk"])],
+    )
+    settled(client, "inverted")
+    for sort_key in ("first of two", "second of two"):
+        client.put_item(TableName="inverted", Item={"pk": INVERTED, "sk": {"S": sort_key}})
     for name in TABLES:
         settled(client, name)
         keep_history(client, name)
@@ -153,9 +161,10 @@ def write_items(region):
         for _ in range(20):  # the hottest key
             client.get_item(TableName=name, Key=key(name, "only read"))
     client.transact_write_items(
+        ClientRequestToken=TOKEN,
         TransactItems=[
             {"Put": {"TableName": each, "Item": item(each, "transaction")}} for each in TABLES
-        ]
+        ],
     )
 
 
@@ -338,3 +347,15 @@ def test_sort_keys_are_readable_in_the_engines_and_nowhere_else(stolen):
     stored = (f"backups/**/{each}/*/*" for each in ("changes", "parts", "clusters"))
     for pattern in ("*/storage-*/log/*.raftlog", *stored, "log"):
         assert any(each.read_bytes().strip(b"\0") for each in stolen.folder.glob(pattern)), pattern
+
+
+def test_the_engines_show_what_else_the_manual_says(stolen):
+    def heads(sort_key):
+        keys = (key for key, _, _ in stolen.records if key.endswith(b"\0\1" + sort_key))
+        return {key.removesuffix(sort_key) for key in keys}
+
+    assert heads(b"first of two") == heads(b"second of two") != set()
+    token = blake2b(f"000000000000 {TOKEN}".encode(), digest_size=16).digest()
+    for trace in (INVERTED["S"].encode(), token):
+        assert {each.partition("/")[0] for each in stolen.places([trace])} == {"engine"}
+    assert stolen.places(spellings(TOKEN.encode())) == set()
