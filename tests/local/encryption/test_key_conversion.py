@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import threading
 from base64 import b64decode
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import fields
@@ -12,6 +13,7 @@ import pytest
 from admin.control.key_conversion import jobs
 from admin.control.key_conversion.commit import commit_writes
 from admin.control.tables.partitions import ROWS_PER_WRITE
+from admin.triggers.targets import destinations
 from catalog.fates import IN_CONVERSION, InConversion
 from catalog.kms.encryption_rows import TableKeysRow
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
@@ -42,6 +44,7 @@ from tests.simulation.patching import mutated
 from tests.support import triggers
 from tests.support.keyed_tables import back_up, definition, settled
 from tests.support.plain_keys import plain_keys
+from tests.support.servers.kafka_broker import PRODUCE, kafka_broker
 
 ARN = f"arn:aws:dynamodb:{HERE}:{ACCOUNT}:table/orders"
 POLICY = policy(Resource=ARN, Principal={"AWS": ACCOUNT})
@@ -188,6 +191,37 @@ async def test_a_table_keeps_all_that_it_has_and_its_triggers_lose_nothing(tmp_p
     check_fields(table, partial.tables["orders"])
 
 
+@on_loop
+async def test_kafka_gets_the_rest_of_its_snapshot_and_then_the_changes_of_both_tables(tmp_path):
+    has_sent, may_send = threading.Event(), threading.Event()
+
+    def hold(api, _client):
+        if api == PRODUCE:
+            has_sent.set()
+            may_send.wait(120)
+
+    topic = f"arn:aws:kafka:{HERE}:{ACCOUNT}:topic/orders?format=debezium&snapshot=true"
+    with kafka_broker() as broker, mutated([(destinations, "KINESIS_RECORDS_MAX", 2)]):
+        broker.on_request = hold
+        (config := tmp_path / "kafka").write_text(f"bootstrap.servers={broker.address}")
+        async with with_orders(tmp_path, 6, f"--kafka-config={config}") as cluster:
+            await cluster.call(
+                "EnableKinesisStreamingDestination", TableName="orders", StreamArn=topic
+            )
+            await until(has_sent.is_set)
+            await cluster.put("orders", "a", n={"N": "1"})
+            await commit(cluster)
+            await cluster.put("orders", "a", n={"N": "2"})
+            await cluster.until(lambda view: "its streaming destination" in str(view.jobs))
+            may_send.set()
+            assert (await convert(cluster)).code == 0
+            await until(lambda: any(b'"n":2' in value for _, value in broker.committed))
+    sent = [json.loads(value) for _, value in broker.committed]
+    assert {each["after"]["pk"] for each in sent if each["op"] == "r"} >= set("012345")
+    assert [each["after"]["n"] for each in sent if each["op"] != "r"] == [1, 2]
+    assert {each["source"]["table"] for each in sent} == {"orders"}
+
+
 def check_every_beginning(view: CatalogView, table, writes):
     """A process that has only the first rows of the write knows both ids, and a policy for the name."""
     for write in (each for each in writes if not each.is_check):
@@ -210,14 +244,14 @@ def check_fields(old, new):
 
 
 def test_the_largest_commit_point_fits_into_one_write():
-    destinations = LISTED_MAX + sum(ALIVE_MAX.values())
-    others = 2 + 3 + 4 + 2 + 2  # policy, stream, rows and rules, archive, the caller's jobs
-    assert 2 * (1 + GLOBAL_INDEXES_MAX) + destinations + others <= ROWS_PER_WRITE
+    listed = LISTED_MAX + sum(ALIVE_MAX.values())
+    others = 2 + 3 + 4 + 2 + 4  # policy, stream, rows and rules, archive, the caller's jobs
+    assert 2 * (1 + GLOBAL_INDEXES_MAX) + listed + others <= ROWS_PER_WRITE
 
 
 @asynccontextmanager
-async def with_orders(folder, count=0):
-    async with keyed(folder, OLD_KEY) as cluster:
+async def with_orders(folder, count=0, *flags):
+    async with keyed(folder, OLD_KEY, flags=flags) as cluster:
         with plain_keys():
             await cluster.call("CreateTable", **definition("orders", **INDEX))
         await cluster.put("orders", *map(str, range(count)), **G)
