@@ -37,7 +37,7 @@ MUTATIONS = {
         _NO_COUNTS,
     ],
     "old items stay when a table comes back": [
-        rewritten(Copier, "_take_pages", "if progress.sweeps:", "if False:"),
+        rewritten(Copier, "_take_page", "if sweeps:", "if False:"),
         _NO_COUNTS,
     ],
     "a transaction is decided behind the fence": rewritten(
