@@ -118,7 +118,9 @@ MAKE_REGIONAL: Final = _job_kind(
     "make_regional", Step.BEGIN, Step.PLACE, Step.OPEN, Step.COPY, Step.FENCE, Step.CLOSE
 )
 RETIRE_PARTITIONS: Final = _job_kind("retire_partitions", Step.CLOSE)
-CONVERT_KEYS: Final = _job_kind("convert_keys", Step.BEGIN, Step.COPY, Step.FENCE, Step.CLOSE)
+CONVERT_KEYS: Final = _job_kind(
+    "convert_keys", Step.BEGIN, Step.COPY, Step.FENCE, Step.SETTLE, Step.CLOSE
+)
 
 JOB_KINDS: Final = {
     kind.name: kind

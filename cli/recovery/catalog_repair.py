@@ -21,13 +21,16 @@ from catalog.rows import (
     ReplicaRow,
     SettingRow,
 )
+from catalog.strong_tables.conversions import with_fence
 from catalog.strong_tables.quarantine import release_job, with_quarantine
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import TriggerState
+from cli.recovery.key_conversions import finished_conversions
 from cli.recovery.plan import Kept, Plan
 from cli.recovery.quarantine import NO_OTHERS, OtherClusters, quarantines
 from cli.recovery.survey import Survey
 from datamodel.items.key_encoding import index_of_key
+from proto.wire.feed_messages import EMPTIED
 from runtime.cluster.catalog import RowWrite, insert, remove, update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.table_rules import encode_rules, table_rules
@@ -48,6 +51,11 @@ def catalog_writes(
     counters = _counters(survey, plan)
     set_back = _with_newer_rules(survey) if plan.has_lost_catalog else {}
     tables = set_back | quarantined_rows(survey, plan, others)
+    conversions = list(finished_conversions(survey, plan))
+    for table, _ in conversions:
+        # No client may write to the old partitions until the copy has taken their place again.
+        fenced = with_fence(tables.get(table.table_id, table), is_fenced=True)
+        tables[table.table_id] = replace(fenced, version=table.version + 1)
     empty = list(_empty_partitions(survey, plan, tables, counters[NEXT_GROUP_ID], now_ms))
     counters[NEXT_GROUP_ID] += len(empty)
     writes = []
@@ -58,6 +66,7 @@ def catalog_writes(
     given_up = dict.fromkeys(sorted(plan.given_up | survey.given_up), now_ms)
     writes += _setting(view, GIVEN_UP_DISKS, {**given_up, **(known.values if known else {})})
     writes += table_writes(view, tables, now_ms)
+    writes += [update(job) for _, job in conversions]
     writes += _trigger_states(view) if plan.has_lost_catalog else ()
     kept = [row for row in _kept_rows(view, plan) if row != view.group(row.group)]
     writes += _table_jobs(view, plan, set(set_back), now_ms)
@@ -133,7 +142,12 @@ def _with_newer_rules(survey: Survey) -> dict[int, TableDescription]:
     for copies in survey.replicas.values():
         for held in (copy.held for copy in copies):
             table = survey.catalog.tables_by_id.get(held.partition.table_id)
-            if table is not None and held.rules_version > table.rules_version:
+            # No rules may bring an emptied partition back.
+            if (
+                table is not None
+                and held.rules_version > table.rules_version
+                and held.fence != EMPTIED
+            ):
                 version = max(
                     tables.get(table.table_id, table).rules_version, held.rules_version + 1
                 )

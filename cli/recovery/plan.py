@@ -18,6 +18,7 @@ from catalog.job_kinds import DELETE_TABLE
 from catalog.rows import CATALOG_GROUP, PartitionRow
 from cli.recovery.survey import CannotRecover, Copy, Survey
 from datamodel.items.key_encoding import index_of_key
+from proto.wire.feed_messages import EMPTIED
 from runtime.cluster.catalog_view import CatalogView
 
 
@@ -50,7 +51,7 @@ class Plan:
         holes: The ranges that begin again empty.
         forgotten: A copy of each group of a table or index that the catalog does not know.
         damaged: A copy of each lost group that has only damaged ones. These are left as they are.
-        discarded: The lost groups that have only damaged copies, and give those up.
+        discarded: The lost groups that have only damaged copies, and give those up; and emptied ones.
         closed: The replicas of lost groups that do not go on.
         partial: The open transactions that may be left done in part, by id, each with the keyspace keys that are
             known of it.
@@ -105,6 +106,8 @@ def plan_recovery(
             is_index = bool(index_of_key(copies[0].held.partition.start))
             if is_index or group in may_discard:
                 plan.discarded.add(group)
+    if plan.has_lost_catalog:
+        plan.discarded.update(_emptied_groups(survey))
     ranges = _sort_groups(survey, plan, silent)
     for row in _changed_rows(survey.catalog, plan):
         plan.holes += _holes(row, ranges.get((row.table_id, row.index), []))
@@ -116,6 +119,18 @@ def plan_recovery(
     plan.partial = _partial_transactions(survey, plan)
     _assert_keeps_survivors(plan)
     return plan
+
+
+def _emptied_groups(survey: Survey) -> Iterator[int]:
+    """Yield the groups that a key conversion has emptied, and on which the catalog would serve their table."""
+    tables = survey.catalog.tables_by_id
+    for group, copies in survey.replicas.items():
+        for held in (each.held for each in copies if each.held.fence == EMPTIED):
+            table = tables.get(held.partition.table_id)
+            if table is not None and table.serves_items:
+                copy = tables.get(table.converts_to)
+                if copy is None or not copy.is_opened:
+                    yield group
 
 
 def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]:

@@ -9,6 +9,7 @@ from catalog.rows import CATALOG_GROUP, PartitionRow
 from catalog.strong_tables.regions import stretch_regions
 from catalog.tables.system_tables import TRIGGERS_TABLE, is_system, subject_of
 from catalog.triggers.rows import DestinationRow, MappingRow
+from cli.recovery.key_conversions import finished_conversions, maybe_converted
 from cli.recovery.plan import Plan
 from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
 from cli.recovery.survey import Survey
@@ -39,6 +40,10 @@ _CATALOG: Final = (
     "  strong tables: their tags and policies. One that has become strong since is found again in the stretch"
     " cluster. One that has become regional since is unavailable: delete it, and restore it",
     "  triggers: new and deleted functions, mappings and destinations. One that was disabled may send again",
+)
+_SECRET_LOST: Final = (
+    "If so, the secret of their new partitions is LOST with the catalog, and they come back empty or as they were"
+    " before. Start a node with a newer catalog if there is one. Else restore them from a backup."
 )
 _STRETCH_CATALOG: Final = (
     "Changes of the stretch cluster's catalog after its time may be undone:",
@@ -95,6 +100,7 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield "The catalog that is left does not know these partitions. They are DELETED:"
     for copy in plan.forgotten:
         yield f"  {names.of(copy.held.partition)}: {counted(copy.held.item_count, 'item')}"
+    yield from _key_conversions(survey, plan)
     if plan.damaged:
         yield ""
         yield "These partitions stay unavailable, because the only copy is damaged:"
@@ -131,6 +137,17 @@ def describe_quarantines(view: CatalogView, plan: Plan, others: OtherClusters) -
         yield f"  One whose items have moved to {name} meanwhile serves OLD ITEMS, and LOSES new writes."
         if is_stretch:
             yield f"  Streams in {name} may miss writes until its admin is back."
+
+
+def _key_conversions(survey: Survey, plan: Plan) -> Iterator[str]:
+    if names := ", ".join(table.name for table, _ in finished_conversions(survey, plan)):
+        yield ""
+        yield f"The keys of these tables were converted after the catalog's time: {names}"
+        yield "They go on with their new partitions, and lose nothing that is shown for the old ones."
+    if names := ", ".join(table.name for table in maybe_converted(survey, plan)):
+        yield ""
+        yield f"These tables may have had their keys converted after the catalog's time: {names}"
+        yield _SECRET_LOST
 
 
 def _triggers(view: CatalogView, plan: Plan) -> Iterator[str]:

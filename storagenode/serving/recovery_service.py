@@ -206,6 +206,7 @@ def _held(replica: Replica) -> control_pb2.HeldReplica:
         rules_version=0 if feed.rules is None else feed.rules.version,
         sent_us=min((each.passed for each in feed.sent), default=None),
         joint=sorted(replica.configuration.joint),
+        fence=None if feed.rules is None else feed.rules.fence,
     )
 
 

@@ -5,14 +5,16 @@
                    copy, fence:  see `admin.control.conversions.handover`. They end with the commit point
                    close:        the job `delete_table` deletes the old row. Partitions that stay for their stream
                                  are emptied, and every storage node erases the old keys from its files
+                   settle:       only after `quorate recover` has undone the commit point, which is passed again
 
-Before `close` the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the table is
-deleted, or changes in a way that the copy cannot follow.
+Before the commit point the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the
+table is deleted, or changes in a way that the copy cannot follow.
 
 A replica of a global table stays in `copy` until the copies of all regions are close behind (`regions`).
 """
 
 import logging
+from dataclasses import replace
 from typing import Final
 
 from admin.control.conversions.copier import CopyIsSpoilt
@@ -28,13 +30,13 @@ from admin.control.key_conversion.requests import has_committed, undoing_writes
 from admin.control.nodes import StorageNodes
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.global_tables.key_secrets import unready_regions, wanted_secret
-from catalog.job_kinds import BULK_PUT, DELETE_TABLE, Step
+from catalog.job_kinds import BULK_PUT, DELETE_TABLE, RECOVER_TABLE, Step
 from catalog.rows import JobRow
 from catalog.strong_tables.archives import why_fence_must_wait
 from catalog.strong_tables.conversions import why_unsettled, with_fence
 from catalog.tables.key_conversions import COPY_ID, hidden_name, why_copy_is_useless
 from catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import RowWrite, WriteConflict, insert, no_job, remove
+from runtime.cluster.catalog import RowWrite, WriteConflict, insert, no_job, remove, update
 
 log = logging.getLogger(__name__)
 
@@ -61,6 +63,8 @@ class KeyConversionJobs:
 
     async def convert_keys(self, job: JobRow) -> JobRow | None:
         """Do one step, or all from `copy` to the commit point."""
+        if job.step == Step.SETTLE:
+            return await self._commit_again(job)
         if has_committed(job):
             return await self._close(job)
         table, copy = await self._fetch_rows(job)
@@ -138,29 +142,49 @@ class KeyConversionJobs:
             await self._catalog.catch_up()
             if why_fence_must_wait(self._catalog.view, fenced, job.created_ms):
                 return handover.job
-            now_ms = self._around.now_ms()
-            jobs: list[RowWrite] = []
-            if fenced.replication is not None:
-                if unready_regions(fenced):
-                    return handover.job
-                reports = await Side(self._around.regional, fenced).survey()
-                fenced, jobs = at_commit_point(fenced, filled, reports.values(), now_ms)
-            writes = await commit_writes(
-                self._catalog,
-                fenced,
-                filled,
-                region=self._around.regional.name,
-                account_id=self._around.account_id,
-                now_ms=now_ms,
-            )
-            old_name = hidden_name(job.table_name, job.table_id)
-            writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
-            writes.append(no_job(bulk_put))
+            if unready_regions(fenced):
+                return handover.job
             try:
-                return await self._around.advance(handover.job, Step.CLOSE, [*writes, *jobs])
+                return await self._commit(handover.job, fenced, filled, no_job(bulk_put))
             except WriteConflict as error:
                 if 0 in error.failed:
                     raise  # else only another row has changed, by a tag for instance
+
+    async def _commit(
+        self, job: JobRow, fenced: TableDescription, filled: TableDescription, *more: RowWrite
+    ) -> JobRow:
+        """Pass the commit point."""
+        now_ms = self._around.now_ms()
+        jobs: list[RowWrite] = []
+        if fenced.replication is not None:
+            reports = await Side(self._around.regional, fenced).survey()
+            fenced, jobs = at_commit_point(fenced, filled, reports.values(), now_ms)
+        writes = await commit_writes(
+            self._catalog,
+            fenced,
+            filled,
+            region=self._around.regional.name,
+            account_id=self._around.account_id,
+            now_ms=now_ms,
+        )
+        old_name = hidden_name(job.table_name, job.table_id)
+        writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
+        return await self._around.advance(job, Step.CLOSE, [*writes, *jobs, *more])
+
+    async def _commit_again(self, job: JobRow) -> JobRow | None:
+        """Repeat a commit that a recovery of the catalog has undone. The copy has later writes than the table."""
+        table, copy = await self._fetch_rows(job)
+        if table is None or copy is None or table.status == "DELETING":
+            await self._undo(replace(job, step=Step.COPY), table, copy, "it was deleted")
+            return None
+        if table.quarantine is not None:
+            raise Waits("it is in quarantine")
+        # What the recovery has left to do for the copy goes on under the table's name.
+        repair = await self._catalog.fetch(JobRow, RECOVER_TABLE.job_id(copy.table_id))
+        if repair is None:
+            return await self._commit(job, table, copy)
+        renamed = replace(repair, table_name=table.name, version=repair.version + 1)
+        return await self._commit(job, table, copy, update(renamed))
 
     async def _follow(self, handover: Handover) -> JobRow:
         """Bring a replica's copy close behind, and tell the other regions when that is so for the first time."""

@@ -25,7 +25,7 @@ def job_of(view: CatalogView, table: TableDescription) -> JobRow | None:
 
 def has_committed(job: JobRow) -> bool:
     """Return whether the copy has taken the table's place, so that the conversion cannot be given up."""
-    return job.step == Step.CLOSE
+    return job.step in (Step.SETTLE, Step.CLOSE)
 
 
 def why_not_convertible(view: CatalogView, table: TableDescription) -> str:
