@@ -17,7 +17,9 @@ KEYS_CONVERTED: Final = "a key conversion has ended its window"
 
 def converted_archives(row: ArchiveRow, table: TableDescription) -> tuple[ArchiveRow, ArchiveRow]:
     """Return the next version of the row of a table with recovery on, and the row of its converted copy `table`."""
-    windows = tuple(replace(w, plain_table_id=row.table_id) for w in row.windows if w.latest_us)
+    windows = tuple(
+        replace(w, former_id=w.former_id or row.table_id) for w in row.windows if w.latest_us
+    )
     new = replace(
         row,
         table_id=table.table_id,
@@ -34,18 +36,18 @@ def converted_archives(row: ArchiveRow, table: TableDescription) -> tuple[Archiv
 
 def inherited(row: ArchiveRow | None) -> tuple[Window, ...]:
     """Return a row's windows from before its table's key conversion."""
-    return () if row is None else tuple(each for each in row.windows if each.plain_table_id)
+    return () if row is None else tuple(each for each in row.windows if each.former_id)
 
 
 def has_only_inherited(row: ArchiveRow | None) -> bool:
     """Return whether a row offers times, and all of them lie before its table's key conversion."""
     windows = [each for each in row.windows if each.latest_us] if row and row.period_days else []
-    return bool(windows) and all(each.plain_table_id for each in windows)
+    return bool(windows) and all(each.former_id for each in windows)
 
 
 def as_archived(table: TableDescription, window: Window | None) -> TableDescription:
     """Return a table with the id and the key schema from which the keys in one of its windows were made."""
-    if window is None or not window.plain_table_id:
+    if window is None:
         return table
-    schema = replace(table.key_schema, secret=b"")
-    return replace(table, table_id=window.plain_table_id, key_schema=schema)
+    schema = replace(table.key_schema, secret=window.secret)
+    return replace(table, table_id=window.former_id or table.table_id, key_schema=schema)

@@ -4,7 +4,7 @@ Times that end in `_ms` are Unix milliseconds of a wall clock. Those that end in
 partitions' hybrid logical clocks, which order changes.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
 from catalog.json_rows import json_row_kind
@@ -32,14 +32,16 @@ class Window:
         latest_us: The last moment that can be restored; 0 while `earliest_us` is.
         positions: A hash of the partitions' feed positions at `latest_us`. While they stay the same, the store's
             progress holds up to `latest_us` without being written again. Empty if they are not known.
-        plain_table_id: If the window is from before a key conversion, the id that the table had then; else 0.
+        former_id: If the window is from before a key conversion, the id that the table had then; else 0.
+        secret: The secret from which its keys were made; empty for plain keys.
     """
 
     folder: str
     earliest_us: int = 0
     latest_us: int = 0
     positions: str = ""
-    plain_table_id: int = 0
+    former_id: int = 0
+    secret: bytes = field(default=b"", repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,7 +105,12 @@ def _why_unbound(row: TriggerRow, table: TableCopy | None) -> str:
     if table is None:
         return "this run does not restore its table"
     stream = table.source.stream
-    if isinstance(row, MappingRow) and (stream is None or stream.label != row.label):
+    is_same_id = (
+        row.table_id == table.source.table_id
+    )  # a key conversion gives the stream a new label
+    if isinstance(row, MappingRow) and (
+        stream is None or (is_same_id and stream.label != row.label)
+    ):
         return "its stream had been disabled"
     return ""
 

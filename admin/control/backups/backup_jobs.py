@@ -73,6 +73,9 @@ class BackupJobs:
             await self._catalog.write([remove(job)])
             return None
         table = await self._catalog.fetch_table(row.table_name)
+        if table is not None and table.converted_from == row.table_id:
+            await self._fail(job, row, "Its keys were converted meanwhile")
+            return None
         if table is None or table.table_id != row.table_id:
             # A deletion waits for backups, but a stored job may have outlived its table.
             await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])

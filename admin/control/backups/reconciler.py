@@ -347,12 +347,11 @@ class ArchiveReconciler(Reconciler):
             raise NotYet(refusal)
         name = self._random_bytes(6).hex() + SENTINEL_SUFFIX
         folder = f"{table_folder(self._home.folder, table.uuid)}/{name}"
+        window = Window(folder, secret=table.key_schema.secret)
         if row is None:
-            write = insert(
-                ArchiveRow(table.table_id, table.name, table.uuid, windows=(Window(folder),))
-            )
+            write = insert(ArchiveRow(table.table_id, table.name, table.uuid, windows=(window,)))
         else:
-            windows = (*(each for each in row.windows if each.latest_us), Window(folder))
+            windows = (*(each for each in row.windows if each.latest_us), window)
             write = update(replace(row, windows=windows, trouble="", version=row.version + 1))
         table = _with_archive(table, folder)
         await self._catalog.write([write, update(table)])
@@ -492,5 +491,5 @@ def _with_progress(
     window = row.windows[-1]
     if progress is not None and progress.latest_us > window.latest_us:
         earliest_us = max(window.earliest_us, progress.earliest_us)
-        window = replace(window_of(folder, progress), earliest_us=earliest_us)
+        window = replace(window_of(folder, progress), earliest_us=earliest_us, secret=window.secret)
     return replace(row, windows=(*row.windows[:-1], window), trouble=trouble)

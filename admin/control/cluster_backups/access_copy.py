@@ -169,5 +169,15 @@ def _known_tables(view: CatalogView, earlier: Iterable[KnownTable]) -> tuple[Kno
             table.created_ms,
             attached[table.name],
             has_own_items(table),
+            table.converted_from,
         )
+        if old := view.rows(ArchiveRow).get(row_name(table.converted_from)):
+            known[old.table_uuid] = KnownTable(
+                old.table_uuid,
+                old.table_id,
+                table.name,
+                table.created_ms,
+                attached[table.name],
+                False,
+            )
     return tuple(known[uuid] for uuid in sorted(known))

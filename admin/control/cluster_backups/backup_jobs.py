@@ -285,8 +285,12 @@ class BackupJobs:
             if part is not None and part.at_us == row.at_us:
                 continue
             table = table_of_text(saved.table)
-            present = view.tables_by_id.get(table.table_id)
-            if part is not None or (present is not None and present.serves_items):
+            present = view.tables.get(table.name)
+            is_same = present is not None and table.table_id in (
+                present.table_id,
+                present.converted_from,
+            )
+            if part is not None or (is_same and present is not None and present.serves_items):
                 reason = (
                     f"the archive of {table.name} does not have the backup's moment; run it again"
                 )

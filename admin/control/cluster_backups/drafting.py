@@ -21,6 +21,7 @@ from admin.control.cluster_backups.stored import PlannedServices, PlannedTable, 
 from admin.control.cluster_backups.table_keys import KeyChooser, Unusable
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from catalog.alarms.rows import AlarmRow
+from catalog.backups.rows import ArchiveRow, row_name
 from catalog.cluster_backups.identities import (
     SavedIdentities,
     missing_rows,
@@ -47,6 +48,7 @@ from catalog.json_rows import table_of_text, table_text
 from catalog.kms.encryption_rows import KeyPermissionsRow
 from catalog.stretch import StrongTable
 from catalog.tables.encryption import Encryption, KeyName
+from catalog.tables.key_conversions import is_hidden
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import table_arn
 from catalog.tables.table_quotas import check_provisioned
@@ -135,7 +137,9 @@ class Drafter:
         for source in sources:
             try:
                 tables.append(await self._planned(source, source.table.name, chooser, request))
-                copies[source.table.table_id] = TableCopy(source.table, tables[-1].uuid)
+                # Triggers may have been saved before a key conversion, or while they finished the old stream.
+                for table_id in filter(None, (source.table.table_id, source.table.converted_from)):
+                    copies[table_id] = TableCopy(source.table, tables[-1].uuid)
             except Unusable as error:
                 remarks.omissions.append(Omission(TABLE, source.table.name, str(error)))
         saved, there = () if copy is None else copy.alarms, target.view.rows(AlarmRow)
@@ -167,8 +171,12 @@ class Drafter:
         last = {each.uuid: each.attachments for each in known}
         if origin.holdings.is_own:
             now = attachments_of(view, view.tables.values())
-            living = (table for table in view.tables.values() if table.status != "DELETING")
-            last |= {table.uuid: now[table.name] for table in living}
+            for table in (each for each in view.tables.values() if each.status != "DELETING"):
+                last[table.uuid] = now[table.name]
+                # Backups from before a key conversion have the old TableId.
+                old = view.rows(ArchiveRow).get(row_name(table.converted_from))
+                if old is not None and not is_hidden(table.name):
+                    last[old.table_uuid] = now[table.name]
         saved = () if origin.copy is None else (*origin.copy.tables, *origin.copy.replicas)
         then = {table_of_text(each.table).uuid: each.attachments for each in saved}
         if origin.is_latest:

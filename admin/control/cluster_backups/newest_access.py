@@ -46,10 +46,12 @@ def lacking_tables(
 ) -> Iterator[Omission]:
     """Yield the tables that are neither among `sources` nor `named`, and not younger than `until_ms` unless 0."""
     uuids = {each.table.uuid for each in sources}
+    ids = {each.table.table_id for each in sources}
     names = {each.name for each in named if each.kind == TABLE and not each.is_accepted}
     for table in access.tables:
         is_wanted = table.has_items and not 0 < until_ms < table.created_ms
-        if is_wanted and table.uuid not in uuids and table.name not in names:
+        is_there = table.uuid in uuids or table.converted_from in ids
+        if is_wanted and not is_there and table.name not in names:
             yield Omission(TABLE, table.name, NOT_IN_STORE)
 
 

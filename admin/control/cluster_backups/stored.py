@@ -88,7 +88,10 @@ class CatalogCopy:
 
 @dataclass(frozen=True, slots=True)
 class KnownTable:
-    """A table of an `AccessCopy`. `has_items` is false for a deleted one, and for a strong table's replica row."""
+    """A table of an `AccessCopy`. `has_items` is false for a deleted one, and for a strong table's replica row.
+
+    After a key conversion there are two, for the backups of both TableIds. The old one has no items.
+    """
 
     uuid: str
     table_id: int
@@ -96,6 +99,7 @@ class KnownTable:
     created_ms: int
     attachments: Attachments
     has_items: bool
+    converted_from: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,7 +83,7 @@ def _of_windows(view: CatalogView) -> Iterator[Landmark]:
                     f"the recovery window of {row.table_name}",
                     bases,
                     f"{bases}{window.earliest_us + 1:020d}",
-                    window.plain_table_id or row.table_id,
+                    window.former_id or row.table_id,
                 )
 
 

@@ -114,7 +114,7 @@ class Moments:
         first, last = row.window(since.folder), row.window(until.folder)
         if first is None or last is None:
             raise NoSuchMoment(why_not_offered(row, since.at_us // 1000, self._now_ms()))
-        if first.plain_table_id != last.plain_table_id:
+        if first.former_id != last.former_id:
             raise NoSuchMoment(
                 f"the keys of table {table.name} were converted after {time_text(since.at_us // 1000)}, "
                 "so its changes since then cannot be read. Restore it to that time instead"

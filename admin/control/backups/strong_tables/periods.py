@@ -43,7 +43,7 @@ class RecoveryPeriods(Reconciler):
                 self.schedule.wake()
 
         def handle_table(_old: TableRow | None, new: TableRow | None) -> None:
-            if new is not None and new.strong is not None:
+            if new is not None and (new.strong is not None or new.converted_from):
                 self.schedule.wake()
 
         for each in (catalog, stretch.catalog):
@@ -73,8 +73,14 @@ class RecoveryPeriods(Reconciler):
         for row in rows.values():
             period = period_in(row, self._region)
             is_former = row.period_days and row.table_id not in current
-            if is_former and period is not None and period.table_uuid in by_uuid:
+            if not is_former or period is None:
+                continue
+            if period.table_uuid in by_uuid:
                 yield by_uuid[period.table_uuid], row
+            elif (named := self._catalog.view.tables.get(row.table_name)) and named.converted_from:
+                # A key conversion has given the table a new TableId. An earlier namesake ended before it began.
+                if any(window.latest_us >= named.created_ms * 1000 for window in row.windows):
+                    yield named, row
 
     async def _agree(self, table: TableRow, archive: ArchiveRow) -> None:
         name, known = row_name(table.table_id), period_in(archive, self._region)

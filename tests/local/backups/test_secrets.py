@@ -1,0 +1,187 @@
+"""Tables' secrets in backups: they travel with them, and items with plain keys get new keys on their way back."""
+
+import asyncio
+import json
+from contextlib import contextmanager
+from unittest.mock import patch
+
+import pytest
+
+from admin.control.backups import loads, restore_jobs, sorting
+from catalog.backups.rows import RestoreRow
+from router.tables import management
+from runtime.archive import formats
+from storagenode.workers.archive import base_copies
+from tests.local.backups.bucket_jobs import admin_of, kill_jobs, put_all, settle
+from tests.local.backups.operators import operated
+from tests.local.database import INDEX, Refused, on_loop, started
+
+OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
+ITEMS = [{"pk": {"S": f"k{n}"}, "g": {"S": f"g{n % 3}"}} for n in range(60)]
+RECOVERY = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
+
+
+@contextmanager
+def plain_keys():
+    """Tables that are created meanwhile have no secret, as those of 1.0.0rc1."""
+    with patch.object(management, "new_secret", lambda *_, **__: b""):
+        yield
+
+
+def secret_of(database, name):
+    return admin_of(database).catalog.view.tables[name].key_schema.secret
+
+
+async def filled(database, *, is_plain):
+    """Create `items` with an index, its items and recovery on, and return the ARN of a backup."""
+    with plain_keys() if is_plain else patch.dict({}):
+        await database.create(**INDEX)
+    await settle(database)
+    assert bool(secret_of(database, "items")) != is_plain
+    await put_all(database, ITEMS)
+    await database.on_table("UpdateContinuousBackups", **RECOVERY)
+    made = await database.on_table("CreateBackup", BackupName="first")
+    await settle(database)
+    return made["BackupDetails"]["BackupArn"]
+
+
+async def assert_is_whole(database, name, index="byg", items=ITEMS):
+    """Each item is found by its key, and by that of its index."""
+    assert (await database.call("Scan", TableName=name))["Count"] == len(items)
+    for item in items:
+        found = await database.call("GetItem", TableName=name, Key={"pk": item["pk"]})
+        assert found.get("Item") == item
+    if index:
+        asked = {
+            "KeyConditionExpression": "g = :g",
+            "ExpressionAttributeValues": {":g": {"S": "g1"}},
+        }
+        found = await database.call("Query", TableName=name, IndexName=index, **asked)
+        assert found["Count"] == sum(item["g"]["S"] == "g1" for item in items) > 0
+
+
+@pytest.mark.parametrize("is_plain", [False, True])
+@on_loop
+async def test_a_restore_keeps_the_secret_or_gives_one(tmp_path, monkeypatch, is_plain):
+    sorts, real = [], restore_jobs.next_round
+    monkeypatch.setattr(restore_jobs, "next_round", lambda size: sorts.append(size) or real(size))
+    async with operated(tmp_path, "--data-dir", str(tmp_path / "data")) as cluster:
+        database = cluster.database
+        arn = await filled(database, is_plain=is_plain)
+        renamed = [INDEX["GlobalSecondaryIndexes"][0] | {"IndexName": "other"}]
+        for name, indexes in (("renamed", renamed), ("bare", [])):
+            asked = {"TargetTableName": name, "GlobalSecondaryIndexOverride": indexes}
+            await database.call("RestoreTableFromBackup", BackupArn=arn, **asked)
+            await settle(database)
+        asked = {"SourceTableName": "items", "UseLatestRestorableTime": True}
+        await database.call("RestoreTableToPointInTime", TargetTableName="latest", **asked)
+        await cluster.done("restore", "--table", "items", "--to", "commanded")
+        await settle(database)
+        restored = {"renamed": "other", "bare": "", "latest": "byg", "commanded": "byg"}
+        for name, index in restored.items():
+            await assert_is_whole(database, name, index)
+        secrets = {secret_of(database, name) for name in (*restored, "items")}
+        assert (len(secrets), len(sorts)) == ((5, 4) if is_plain else (1, 0))
+
+
+@pytest.mark.parametrize("crash_at", [1, 3, 6])
+@on_loop
+async def test_a_restore_of_plain_keys_goes_on_after_its_last_round(monkeypatch, crash_at):
+    monkeypatch.setattr(base_copies, "PART_BYTES", 100)
+    monkeypatch.setattr(base_copies, "SLICE_RECORDS", 2)
+    monkeypatch.setattr(management, "HOLD_S", 0)
+    monkeypatch.setattr(restore_jobs, "CHECKPOINT_S", 0)
+    for name, size in {"ROUND_BYTES_MIN": 1_500, "ROUND_GROWTH": 0, "RUN_BYTES": 500}.items():
+        monkeypatch.setattr(sorting, name, size)
+    pages, reached, put = [], asyncio.Event(), loads.Loads.put
+
+    async def put_and_hang(self, table, items):
+        await put(self, table, items)
+        pages.append([item.key for item in items])
+        if len(pages) == crash_at:
+            reached.set()
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(loads.Loads, "put", put_and_hang)
+    async with started() as database:
+        arn = await filled(database, is_plain=True)
+        await database.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="copy")
+        await asyncio.wait_for(reached.wait(), 60)
+        await kill_jobs(database)
+        await settle(database)
+        await assert_is_whole(database, "copy")
+        (row,) = admin_of(database).catalog.view.rows(RestoreRow).values()
+        assert (row.status, row.item_count) == ("COMPLETED", len(ITEMS))
+        assert all(page == sorted(page) for page in pages)
+        # Only the round of the crash is written twice.
+        assert sum(map(len, pages)) == len(ITEMS) + len(pages[crash_at - 1])
+
+
+def is_describing(key):
+    return any(part in key for part in ("/backups/", "/archives/", "/catalog-"))
+
+
+@pytest.mark.parametrize(("is_plain", "version"), [(True, 1), (False, 4)])
+@on_loop
+async def test_only_objects_with_a_secret_have_the_version_that_older_releases_refuse(
+    tmp_path, is_plain, version
+):
+    async with operated(tmp_path, "--encryption", "off") as cluster:
+        await filled(cluster.database, is_plain=is_plain)
+        await cluster.done("backup", "nightly")
+        store = cluster.admin.api.cluster_backups.context.store
+        keys = [each.key async for each in store.objects(cluster.home)]
+        versions = {key: (await store.get(key))[3] for key in keys}
+        assert [versions[key] for key in keys if is_describing(key)] == [version] * 4
+        assert {versions[key] for key in keys if not is_describing(key)} == {1}
+
+
+@on_loop
+async def test_a_secret_reaches_a_new_cluster_under_a_new_master_key_and_is_never_readable(
+    tmp_path,
+):
+    store, keys = tmp_path / "store", tmp_path / "keys"
+    flags = "--encryption", "on", "--master-key", OLD_KEY, "--data-dir", str(tmp_path / "data")
+    async with operated(store, *flags) as old:
+        await filled(old.database, is_plain=False)
+        secret = secret_of(old.database, "items")
+        assert any(secret)
+        await old.done("backup", "nightly")
+    files = [each for each in store.rglob("*") if each.is_file() and is_describing(str(each))]
+    assert [each.read_bytes()[:4] for each in files] == [formats.ENCRYPTED_HEAD] * 4
+    keys.write_text(f"{NEW_KEY}\n{OLD_KEY}")
+    async with operated(store, "--encryption", "on", "--master-key-file", str(keys)) as new:
+        await new.admin.secret_cipher.prepare()
+        shown = [
+            await new.done("backups", "verify", "nightly"),
+            await new.done("restore", "nightly"),
+        ]
+        assert secret_of(new.database, "items") == secret
+        await assert_is_whole(new.database, "items")
+        await new.done("backup", "again")
+        shown += [await new.done("backups"), await new.call("ListBackups")]
+        (arn,) = {each["BackupArn"] for each in shown[-1]["BackupSummaries"]}
+        shown.append(await new.call("DescribeBackup", BackupArn=arn))
+        assert secret.hex() not in json.dumps(shown)
+
+
+@pytest.mark.parametrize("is_plain", [False, True])
+@on_loop
+async def test_during_an_upgrade_only_plain_keys_are_restored(tmp_path, monkeypatch, is_plain):
+    async with operated(tmp_path) as cluster:
+        database = cluster.database
+        arn = await filled(database, is_plain=is_plain)
+        monkeypatch.setattr("runtime.cluster.new_tables.older_nodes", lambda _: ["n9"])
+        restoring = database.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="copy")
+        command = "restore", "--table", "items", "--to", "commanded"
+        if is_plain:
+            await restoring
+            await cluster.done(*command)
+            await settle(database)
+            for name in ("copy", "commanded"):
+                assert not secret_of(database, name)
+                await assert_is_whole(database, name)
+        else:
+            with pytest.raises(Refused, match="n9 must be upgraded first"):
+                await restoring
+            assert "n9 must be upgraded first" in await cluster.refused(*command)
