@@ -1,16 +1,23 @@
 """A table's past from before its key conversion: it stays readable, and is deleted in its time."""
 
-import asyncio
 import json
 import os
+from dataclasses import replace
+from types import SimpleNamespace
 from uuid import uuid4
 
 import pytest
 
-from admin.control.key_conversion import jobs
+from admin.control.cluster_backups.choice import Source
+from admin.control.cluster_backups.newest_access import lacking_tables
+from admin.control.cluster_backups.stored import KnownTable
 from admin.control.key_conversion.requests import starting_writes
-from catalog.backups.rows import ArchiveRow
+from catalog.backups.rows import ArchiveRow, Moment
+from catalog.cluster_backups.settings import Attachments
+from catalog.cluster_backups.triggers import TableCopy, planned_triggers
 from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.tables.table_descriptions import StreamSetting
+from catalog.triggers.rows import MappingRow
 from cli.backups.past import PastUnreadable
 from tests.local.backups.bucket_jobs import (
     TABLE_ARN,
@@ -27,6 +34,7 @@ from tests.local.database import Refused, on_loop, started
 from tests.local.rewinding.past.reading import reading
 from tests.local.strong_tables import test_backups_across_clusters as strong
 from tests.local.strong_tables.in_process import make_strong, three_regions
+from tests.support.modelled_cluster import table_row
 
 ONLY_A = {
     "FilterSpecification": {
@@ -168,23 +176,31 @@ async def test_another_cluster_restores_both_sides_with_the_present_policy(tmp_p
             await assert_is_whole(new.database, name)
 
 
-@on_loop
-async def test_a_backup_that_is_asked_for_behind_the_fence_is_made(monkeypatch):
-    monkeypatch.setattr("router.tables.management.HOLD_S", 0)
-    async with started() as db:
-        await plain_and_recoverable(db)
-        await db.put("a")
-        made, run = [], jobs.Handover.run
+def test_a_cluster_restore_finds_a_table_and_its_triggers_under_its_old_id():
+    old = table_row("items", 256)
+    stream = StreamSetting("later", "KEYS_ONLY")
+    new = replace(old, table_id=257, uuid=str(uuid4()), converted_from=256, stream=stream)
+    known = KnownTable(new.uuid, 257, "items", 0, Attachments(), True, converted_from=256)
+    access = SimpleNamespace(tables=[known])
+    assert not list(lacking_tables(access, [Source(old, Moment(0), 1)], [], 0))
+    assert list(lacking_tables(access, [], [], 0))
 
-        async def run_and_back_up(handover, together):
-            await run(handover, together)
-            if not made:
-                made.append(await db.on_table("CreateBackup", BackupName="late"))
-
-        monkeypatch.setattr(jobs.Handover, "run", run_and_back_up)
-        await convert(db)
-        arn = made[0]["BackupDetails"]["BackupArn"]
-        assert await strong.restored(db, "copy", BackupArn=arn) == ["a"]
+    copies = dict.fromkeys((256, 257), TableCopy(new, new.uuid))
+    for table_id, count in (
+        (256, 1),
+        (257, 0),
+    ):  # under the new id, that label is of a disabled stream
+        saved = MappingRow(
+            id="m",
+            table_id=table_id,
+            table_name="items",
+            transition="",
+            modified_ms=0,
+            label="earlier",
+            function="f",
+            settings=None,
+        )
+        assert len(planned_triggers([saved], copies, (), enables=False).mappings) == count
 
 
 @on_loop

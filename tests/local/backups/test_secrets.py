@@ -24,7 +24,7 @@ RECOVERY = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": T
 @contextmanager
 def plain_keys():
     """Tables that are created meanwhile have no secret, as those of 1.0.0rc1."""
-    with patch.object(management, "new_secret", lambda *_, **__: b""):
+    with patch.object(management, "new_secret", return_value=b""):
         yield
 
 

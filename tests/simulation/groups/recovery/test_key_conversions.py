@@ -39,7 +39,7 @@ def convert_and_recover(cluster, stands_still, **members):
     world = cluster.world
     world.run(world.now + 3.0)
     catalog = cluster.admins[0].product.catalog
-    with mock.patch.object(management, "new_secret", lambda *_, **__: b""):
+    with mock.patch.object(management, "new_secret", return_value=b""):
         create(cluster, TABLE, **members)
     put(cluster, TABLE, **BEFORE)
     await_whole(cluster)
