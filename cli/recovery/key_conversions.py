@@ -4,7 +4,7 @@ A secret belongs to a table id and never changes, so no recovery pairs partition
 that is left may still name the old partitions, while clients have written to the copy. The disks tell: from the
 commit point on the old partitions are hidden, and the copy's are not.
 
-A catalog that knows the copy has its secret, and the job passes its commit point again. An older catalog has lost it.
+A catalog that knows the copy has its secret, and the job passes its commit point again. An older one lacks it.
 """
 
 from collections.abc import Iterator

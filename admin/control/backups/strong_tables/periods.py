@@ -75,12 +75,13 @@ class RecoveryPeriods(Reconciler):
             is_former = row.period_days and row.table_id not in current
             if not is_former or period is None:
                 continue
+            named = self._catalog.view.tables.get(row.table_name)
+            ended_ms = max((window.latest_us // 1000 for window in row.windows), default=0)
             if period.table_uuid in by_uuid:
                 yield by_uuid[period.table_uuid], row
-            elif (named := self._catalog.view.tables.get(row.table_name)) and named.converted_from:
+            elif named is not None and named.converted_from and ended_ms >= named.created_ms:
                 # A key conversion has given the table a new TableId. An earlier namesake ended before it began.
-                if any(window.latest_us >= named.created_ms * 1000 for window in row.windows):
-                    yield named, row
+                yield named, row
 
     async def _agree(self, table: TableRow, archive: ArchiveRow) -> None:
         name, known = row_name(table.table_id), period_in(archive, self._region)
