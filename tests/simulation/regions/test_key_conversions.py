@@ -21,7 +21,7 @@ STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 
 @pytest.fixture(autouse=True)
 def _short_rounds(monkeypatch):
-    monkeypatch.setattr(jobs, "FOLLOW_S", 2.0)
+    monkeypatch.setattr(jobs, "FOLLOW_S", 5.0)
     monkeypatch.setattr(copier, "ROUND_PAGES_MAX", 1)
     monkeypatch.setattr("admin.control.conversions.sides.PAGE_ITEMS", 3)
 
@@ -285,6 +285,55 @@ def test_a_region_that_is_restored_from_before_converts_again():
         scene.await_verdict(scene.b, "ab")
 
     play_plain(script)
+
+
+def test_a_table_that_is_older_than_its_horizon_stays_fresh():
+    def script(scene):
+        scene.delete(scene.a, "forgotten")
+        scene.forget_deletions(among="ab")
+        convert(scene, scene.a)
+        await_converted(scene)
+        scene.write(scene.b, afterwards=1)
+        scene.await_verdict(scene.a, "ab")
+        scene.agree()
+
+    play_plain(script)
+
+
+def test_a_replica_that_is_dropped_meanwhile_hands_its_writes_over():
+    def script(scene):
+        scene.network.without_items = "ab"
+        with held_back(scene, scene.a):
+            convert(scene, scene.b)
+            await_ready(scene, scene.a, "b")
+            scene.write(scene.b, last=1)
+            scene.order(scene.a, "Delete", "b")
+            scene.wait(5.0)
+            assert row_in(scene.b).status != "DELETING"
+        await_converted(scene, scene.a)
+        scene.mend()
+        scene.until(lambda: not scene.has_table(scene.b), "replica-stays")
+        scene.agree(among="a")
+
+    play_plain(script)
+
+
+def test_a_region_that_is_lost_holds_the_others_up_until_it_is_removed():
+    def script(scene):
+        scene.stop(scene.c)
+        convert(scene, scene.a)
+        await_ready(scene, scene.a, "a")
+        await_ready(scene, scene.a, "b")
+        scene.until(
+            lambda: f"{REGIONS['c']} has not copied" in str(view_of(scene.a).jobs), "untold"
+        )
+        assert not secret_in(scene.a)
+        scene.command(scene.a, "RemoveRegion", name=REGIONS["c"], is_gone=True)
+        await_converted(scene, scene.a, scene.b)
+        scene.write(scene.b, afterwards=1)
+        scene.agree(among="ab")
+
+    play_plain(script, letters="abc")
 
 
 def test_a_conversion_does_not_make_a_stale_region_fresh():
