@@ -17,7 +17,7 @@ of all members that it has created. The last two settings begin with a TableId, 
 import json
 from dataclasses import replace
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.repairs import with_repair_requested
@@ -107,11 +107,9 @@ def wanted_secret(table: TableDescription) -> bytes | None:
 
 def _due_secret(table: TableDescription) -> bytes | None:
     """Return the secret that another replica has already, and that this one lacks."""
-    replication = _replication(table)
-    match replication.setting(_JOINED + replication.region):
-        case [table.uuid, secret]:
-            return bytes.fromhex(secret)
-    final = replication.setting(_FINAL)
+    if joined := _own_values(table, _JOINED):
+        return bytes.fromhex(joined[0])
+    final = _replication(table).setting(_FINAL)
     return bytes.fromhex(final) if final and not table.key_schema.secret else None
 
 
@@ -200,11 +198,15 @@ def committed_replica(
 
 def inheritance_of(table: TableDescription) -> Inheritance | None:
     """Return what a replica's partitions have inherited; None unless a key conversion has filled them."""
+    values = _own_values(table, _COPIED)
+    return Inheritance(*values) if values else None
+
+
+def _own_values(table: TableDescription, prefix: str) -> list[Any]:
+    """Return what follows the TableId in a setting of this region; nothing if it is another table's."""
     replication = _replication(table)
-    match replication.setting(_COPIED + replication.region):
-        case [table.uuid, *values]:
-            return Inheritance(*values)
-    return None
+    uuid, *values = replication.setting(prefix + replication.region) or [None]
+    return values if uuid == table.uuid else []
 
 
 def _replication(table: TableDescription) -> Replication:
