@@ -9,7 +9,9 @@ import time
 from pathlib import Path
 from typing import Any
 
+from datamodel.items.key_encoding import encode_key
 from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
+from tests.cluster.table_secrets import stored_schema
 
 HOT_SHARE = 0.6
 
@@ -33,9 +35,10 @@ def alike(text: str) -> list[str]:
 
 
 class Clients:
-    """Write and read all orders alike, but for order-7, which has most of the load."""
+    """Write and read all orders alike, but for the one with the number `hot`, which has most of the load."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: LocalCluster, hot: int) -> None:
+        self._hot = hot
         self.failures: list[str] = []
         self._ends = threading.Event()
         self._threads = [
@@ -55,7 +58,7 @@ class Clients:
 
     def _work(self, client: Any, chance: random.Random) -> None:
         while not self._ends.is_set():
-            number = 7 if chance.random() < HOT_SHARE else chance.randrange(1_000)
+            number = self._hot if chance.random() < HOT_SHARE else chance.randrange(1_000)
             key = {"id": {"S": f"order-{number}"}}
             try:
                 client.put_item(TableName="orders", Item={**key, "text": {"S": "x" * 100}})
@@ -84,9 +87,13 @@ def test_examples_of_the_documentation(tmp_path: Path) -> None:
             assert said == ["quorate: writing to the admin"] * command.startswith("split")
             return done.stdout
 
-        with Clients(cluster) as clients:
+        # The page's hot key lies in the upper part, which depends on the table's secret.
+        schema = stored_schema(cluster, "orders")
+        hot = max(range(20), key=lambda n: encode_key(0, schema, {"id": {"S": f"order-{n}"}}))
+        with Clients(cluster, hot) as clients:
             time.sleep(5)
-            for command, expected in examples():
+            for command, shown in examples():
+                expected = shown.replace("order-7", f"order-{hot}")
                 printed = quorate(command)
                 print(f"$ quorate {command}\n{printed}")
                 if command.startswith("split"):
