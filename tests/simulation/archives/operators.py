@@ -7,7 +7,7 @@ from typing import Any
 
 from catalog.backups.rows import BackupRow, Moment, RestoreRow
 from datamodel.items.items import decode_item, encode_item
-from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, encode_key
+from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key
 from proto.wire.feed_messages import CAUSE_LOAD
 from proto.wire.messages import Answer, Refused, Write, Written
 from runtime.cluster.client import ClusterClient
@@ -31,7 +31,6 @@ MAY_BE_REFUSED = (
     "InternalServerError",
     "ServiceUnavailable",
 )
-SCHEMA = KeySchema("pk", "S", "sk", "S")
 MINUTE_S = 60.0
 """Under faults, the manual promises only that a moment lies within this time after its call (see `moments.py`)."""
 
@@ -193,7 +192,8 @@ class Operators(Part):
         item = {**key_of(name), "mine": {"BOOL": True}}
         router = self._cluster.routers[0]
         call(self._cluster, "PutItem", TableName=row.table_name, Item=item)
-        items[encode_key(0, SCHEMA, item)[KEYSPACE_SIZE:]] = encode_item(item)
+        schema = router.product.catalog.view.tables_by_id[row.table_id].key_schema
+        items[encode_key(0, schema, item)[KEYSPACE_SIZE:]] = encode_item(item)
         client = router.product.client
         for load in self._loads.get(row.table_id, ()):
             late = Write(

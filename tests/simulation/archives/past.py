@@ -25,7 +25,6 @@ from proto import admin_pb2
 from runtime.archive.overlay import Overlay
 from runtime.archive.ranges import KeyRanges
 from tests.simulation.archives import play
-from tests.simulation.archives.operators import SCHEMA
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.parts import spawn
@@ -186,7 +185,8 @@ class PastRun(play.Run):
         while pages[-1].next_until_us:
             request.until_us = pages[-1].next_until_us
             pages.append(await reads.item_history(request, _Context()))
-        stored_key = encode_key(0, SCHEMA, key)[KEYSPACE_SIZE:]
+        schema = reads._catalog.view.tables[TABLE].key_schema
+        stored_key = encode_key(0, schema, key)[KEYSPACE_SIZE:]
         self._comparisons.append(partial(self._compare_history, stored_key, pages))
         if pages[0].until_us and not pages[0].trouble:
             self._comparisons.append(
