@@ -89,7 +89,7 @@ def without_secrets(table: TableDescription) -> TableDescription:
 
 def agreed_secret(table: TableDescription) -> bytes:
     """Return the secret with which a replica is made, or which a table takes when it joins this one."""
-    due = _due_secret(table)
+    due = None if table.replication is None else _due_secret(table)
     return table.key_schema.secret if due is None else due
 
 
