@@ -191,7 +191,12 @@ def _collection_prefix(
 ) -> bytes:
     text = partition_value.get("S")  # as most are
     raw = key_bytes(partition_value) if text is None else text.encode()
-    return partition_prefix(table_id, schema.secret, raw, index)
+    if not (secret := schema.secret):
+        return partition_prefix(table_id, secret, raw, index)
+    # `digest_prefix` without its calls: every request comes by here.
+    digest = blake2b(index.to_bytes(2) + raw, key=secret, digest_size=DIGEST_SIZE).digest()
+    rest = digest[HASH_SIZE:].replace(b"\x00", b"\x00\xff")
+    return _pack_head(table_id, index, digest) + rest + _TERMINATOR
 
 
 # --- item collections and their local indexes --------------------------------------------------------------

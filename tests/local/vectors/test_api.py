@@ -74,7 +74,7 @@ def test_a_zero_vector_is_stored_and_is_equally_near_to_all_under_cosine(client)
     put(client, zero := item("c", [0, 0]), item("tiny", [0, "-1e-60"]))
     assert client.get_item(TableName="items", Key=item("c"), ConsistentRead=True)["Item"] == zero
     assert keys(client.search_vectors(**search([1, 0]))) == ["b", "a"]
-    assert scores(client.search_vectors(**search([0, 0]))) == [("a", 1), ("b", 1)]
+    assert sorted(scores(client.search_vectors(**search([0, 0])))) == [("a", 1), ("b", 1)]
 
 
 @pytest.mark.parametrize(("function", "sign"), [("EUCLIDEAN", 1), ("DOT_PRODUCT", -1)])

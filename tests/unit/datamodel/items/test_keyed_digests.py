@@ -25,6 +25,7 @@ from datamodel.items.key_encoding import (
     item_key_of_entry,
     part_of,
     partition_bounds,
+    partition_prefix,
     table_range,
 )
 
@@ -94,6 +95,7 @@ def test_a_range_holds_exactly_the_items_that_meet_its_condition(
     asked, operand, partition, sort, op
 ):
     stored = key(partition, sort)
+    assert stored == partition_prefix(TABLE, SECRET, partition) + sort
     start, end = collection_range(TABLE, SCHEMA, b(asked))
     assert (start <= stored < end) == (asked == partition)
     start, end = collection_range(TABLE, SCHEMA, b(partition), SortCondition(op, (b(operand),)))
