@@ -27,7 +27,7 @@ from proto.wire.transaction_messages import CHANGING, GetTogether, Together
 from router.context import Services
 from router.routing.failures import not_executed
 from router.routing.partition_map import TableEntry
-from router.transactions.one_cluster import cluster_of
+from router.transactions.one_cluster import TablesApartError, cluster_of
 from router.transactions.write_parts import Cancelled
 from runtime.cluster.timeline import Cause, Timeline, timed
 
@@ -178,11 +178,9 @@ class ReadTransaction:
             )
 
     def _looked_up(self, known: TableEntry, found: TableEntry | DynamoDBError) -> None:
-        if (
-            isinstance(found, TableEntry)
-            and found.is_same_table(known)
-            and found.schema == known.schema
-        ):
+        if isinstance(found, TableEntry) and found.is_same_table(known):
+            if found.schema != known.schema:
+                self._failure = TablesApartError()  # a key conversion: the caller makes the keys anew
             self._keys = [
                 (found, with_table_id(key, found.table_id))
                 if entry.name == found.name

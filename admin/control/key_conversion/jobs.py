@@ -42,6 +42,8 @@ log = logging.getLogger(__name__)
 
 COPYING_MAX: Final = 4
 """Tables that are copied at a time. Each keeps a slot of the job runner, and needs room for its copy."""
+COMMIT_ATTEMPTS: Final = 10
+"""How often the commit point is tried behind one fence, while other writers change its rows."""
 FOLLOW_S: Final = 10.0
 """Interval at which a copy catches up while it waits for other regions. They may copy other tables first, so it
 holds no slot in between."""
@@ -131,7 +133,7 @@ class KeyConversionJobs:
             return await self._follow(handover)
         # Transactions can have tables with keys of both forms, so no other table needs to share the fence.
         await handover.run(Together(tuple))
-        while True:
+        for _ in range(COMMIT_ATTEMPTS):
             fenced, filled = await self._fetch_rows(job)
             if fenced is None or filled is None or _why_given_up(job, fenced, filled):
                 return handover.job
@@ -149,6 +151,7 @@ class KeyConversionJobs:
             except WriteConflict as error:
                 if 0 in error.failed:
                     raise  # else only another row has changed, by a tag for instance
+        return handover.job  # whose next step lifts the fence
 
     async def _commit(
         self, job: JobRow, fenced: TableDescription, filled: TableDescription, *more: RowWrite

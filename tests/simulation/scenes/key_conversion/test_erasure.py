@@ -1,5 +1,7 @@
 """A key conversion ends only when no disk has an old key, although the old stream stays."""
 
+from dataclasses import replace
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -121,3 +123,17 @@ def test_the_copy_begins_only_if_the_disks_have_room(free_bytes, begins):
             assert bool(work.table.key_schema.secret) == begins
             assert ("has no room for its copy" in work.reason()) != begins
         work.await_end()
+
+
+def test_the_job_waits_until_a_damaged_directory_is_deleted():
+    with with_plain_keys() as work:
+        node, set_aside = work.cluster.nodes[1], [(Path("data/damaged-1"), None)]
+        core = node.product.core
+        with mock.patch.object(core, "disk", replace(core.disk, keys_set_aside=set_aside.copy)):
+            work.convert()
+            reason = f"storage node {node.name} may have its old keys in data/damaged-1: delete that"
+            work.regions.until(lambda: work.reason() == reason)
+            work.regions.run(10.0)
+            assert (work.step(), work.reason()) == (Step.CLOSE, reason)
+            set_aside.clear()
+            work.await_end()

@@ -1,7 +1,10 @@
 """What clients and operators see of a table, and can do to it, while its keys are converted."""
 
 from dataclasses import replace
+from unittest import mock
 
+from admin.control.key_conversion import jobs
+from admin.control.key_conversion.commit import commit_writes
 from admin.control.status.long_work import long_work
 from admin.control.watching.limits import usages
 from catalog.job_kinds import BULK_PUT, Step
@@ -117,4 +120,38 @@ def test_the_fence_waits_for_a_bulk_put():
         work.regions.until(lambda: work.reason() == "a bulk put is writing to it")
         assert work.step() == Step.COPY
         work.change_catalog(end)
+        work.await_end()
+
+
+def test_transactional_reads_go_on_across_the_commit_point():
+    with with_plain_keys() as work:
+        regions, answers = work.regions, []
+        gets = [{"Get": {"TableName": each, "Key": key_of("shared")}} for each in (TABLE, OTHER)]
+
+        def send():
+            work.cluster.routers[-1].call("TransactGetItems", {"TransactItems": gets}, answered)
+
+        def answered(status, body):
+            answers.append(error_code(body) if status != 200 else len(body["Responses"]))
+            if not work.table.key_schema.secret:
+                regions.world.after(0.01, send)
+
+        with work.before_the_fence():
+            send()
+        work.await_end()
+        assert answers[-1] == 2
+        assert set(answers) <= {2, "ServiceUnavailable"}
+
+
+def test_a_commit_point_that_keeps_failing_does_not_keep_the_fence():
+    async def conflicting(catalog, table, *rest, **more):
+        return [*await commit_writes(catalog, table, *rest, **more), insert(in_the_way)]
+
+    with with_plain_keys() as work:
+        regions, in_the_way = work.regions, work.cluster.view.tables[OTHER]
+        with mock.patch.object(jobs, "commit_writes", conflicting):
+            work.convert()
+            regions.until(lambda: work.table.is_fenced)
+            regions.until(lambda: not work.table.is_fenced)
+            assert not work.table.key_schema.secret
         work.await_end()
