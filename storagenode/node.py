@@ -68,7 +68,7 @@ from storagenode.snapshots import snapshots
 from storagenode.snapshots.copies import Copies
 from storagenode.snapshots.installing import InstallationContext, without_notes
 from storagenode.snapshots.snapshot_receiving import SnapshotReceiver
-from storagenode.snapshots.spare_ranges import SpareRanges
+from storagenode.snapshots.spare_ranges import SpareRanges, range_notes
 
 log = logging.getLogger(__name__)
 
@@ -463,7 +463,7 @@ class Node:
     def _removals(self) -> list[tuple[GroupId, bytes, bytes]]:
         """Closed replicas whose data is still to be deleted."""
         found = []
-        for key, value in self._engine.iterate(group_key(REMOVING, 0), REMOVING + b"\xff" * 9):
+        for key, value in range_notes(self._engine, REMOVING):
             start, end = msgspec.msgpack.decode(value, type=tuple[bytes, bytes])
             found.append((GroupId(group_of_key(key)), start, end))
         return found
@@ -491,7 +491,7 @@ class Node:
         replica.stop()
         start, end = replica.start, replica.end
         if replica.feed.is_emptied:
-            # Its bounds are plain keys, which the note would show. Its erasure deletes its items.
+            # Its bounds are plain keys, which a compaction would log. Its erasure deletes its items.
             start = end = start[:KEYSPACE_SIZE]
         self._engine.write(
             [

@@ -42,8 +42,9 @@ KEY_KINDS: Final = {
     # The digest has no secret, so it would confirm a guess of the request, and of the keys in it.
     engine.TOKENS: Stored(Protection.NODE_KEY, "the digest of a transaction's request"),
     engine.BLOB_FILES: Stored(Protection.PLAIN, "a blob file's size and range of keys"),
-    engine.REMOVING: Stored(Protection.PLAIN, "a range of keys"),
-    engine.SPARE: Stored(Protection.PLAIN, "a range of keys"),
+    # The partitions of a converted table's old stream have plain keys as bounds, also after their erasure.
+    engine.REMOVING: Stored(Protection.NODE_KEY, "a range of keys"),
+    engine.SPARE: Stored(Protection.NODE_KEY, "a range of keys"),
     engine.CLOSED: Stored(Protection.PLAIN, "a replica's id"),
     engine.GIVEN_UP: Stored(Protection.PLAIN, "node ids"),
     # A starting node reads this before it has any table's secret.

@@ -12,11 +12,13 @@ from typing import Final
 
 import msgspec
 
+from datamodel.errors import Corruption
 from raft.group import GroupId
 from storagenode.engines.engine import (
     REMOVING,
     SPARE,
     Engine,
+    EngineDamage,
     Mutation,
     Range,
     group_key,
@@ -43,6 +45,15 @@ def spare_note(replica: Replica, capture: Capture) -> Mutation | None:
     return None
 
 
+def range_notes(engine: Engine, kind: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the stored notes of `SPARE` or `REMOVING`. Raises `EngineFailure`."""
+    try:
+        with closing(engine.iterate(kind, kind + END)) as notes:
+            return list(notes)
+    except Corruption as error:
+        raise EngineDamage(f"the note of a range: {error}") from error
+
+
 class SpareRanges:
     """The spare ranges of one node."""
 
@@ -60,9 +71,8 @@ class SpareRanges:
 
     def recover(self) -> None:
         """Take over the notes that the last process has left."""
-        with closing(self._engine.iterate(SPARE, SPARE + END)) as notes:
-            for note in list(notes):
-                self.add(note)
+        for note in range_notes(self._engine, SPARE):
+            self.add(note)
 
     def add(self, note: Mutation) -> None:
         """Take over a stored note, in the turn in which the replica lets go of its range."""

@@ -1,16 +1,19 @@
 """Directed scenes: recoveries of encrypted clusters, and storage nodes that lack the master key."""
 
+import msgspec
 import pytest
 
 from admin.control.encryption import composition
 from catalog.kms.encryption_rows import FIRST_GENERATION
+from datamodel.items.key_encoding import table_range
 from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.access.secret_cipher import MasterKey
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.key_file import decode_key_file
-from storagenode.engines.engine import RESTARTING
+from storagenode.engines.engine import REMOVING, RESTARTING, group_key
 from tests.simulation.clusters.copies import contents, create, put
+from tests.simulation.clusters.disk import SimEngine
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import Exited
 from tests.simulation.encryption.scenes import (
@@ -22,6 +25,7 @@ from tests.simulation.encryption.scenes import (
 )
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.options import Violation
+from tests.simulation.parts import finish
 from tests.simulation.patching import mutated, rewritten
 
 OTHER = MasterKey.from_text("another")
@@ -66,6 +70,30 @@ def test_a_restart_record_left_by_a_crash_is_applied_and_deleted(tmp_path, is_pl
         world.run(world.now + 3.0)
         assert all(keeper.replicas[group].status.is_leading for group in groups)
         assert not notes()
+
+
+def test_a_replica_that_is_closed_before_its_snapshot_leaves_no_bound_in_plain_text(tmp_path):
+    """As when a partition of a converted table's old stream is moved. Its bounds are plain keys."""
+    start, end = (table_range(1 << 30)[0] + each + MARK.encode() for each in (b"a", b"b"))
+    with keyed_cluster(tmp_path) as (world, cluster):
+        world.run(1.0)
+        create(cluster, "songs")
+        process, written, write = cluster.nodes[0], [], SimEngine.write
+
+        def watched(engine, mutations, *, sync=False):
+            written.extend(mutations := list(mutations))
+            write(engine, mutations, sync=sync)
+
+        async def join_and_close():
+            node = process.product.node
+            state = node.replicas[max(node.replicas)].capture().state
+            node.join_replica(999, 7, msgspec.structs.replace(state, start=start, end=end))
+            await node.close_replica(999)
+
+        with mutated(((SimEngine, "write", watched),)):
+            finish(process, join_and_close(), 5.0)
+            assert world.run(world.now + 5.0, lambda: (group_key(REMOVING, 999), None) in written)
+        assert not [key for key, value in written if MARK.encode() in key + (value or b"")]
 
 
 @pytest.fixture
