@@ -132,6 +132,8 @@ def table_attributes(row: TableDescription) -> Item:
         # Its items may be in another cluster. And no writer may drop the former ids, because without those
         # a table that has just become regional looks like one whose catalog has gone back.
         item["format"] = number(3)
+    if row.former_uuid:
+        item["former_uuid"] = text(row.former_uuid)
     if row.converts_to:
         item["converts_to"] = number(row.converts_to)
     if row.converted_from:
@@ -295,6 +297,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         quarantine=_parse_json(item, "quarantine", Quarantine),
         is_fenced="is_fenced" in item,
         is_opened="is_opened" in item,
+        former_uuid=item["former_uuid"]["S"] if "former_uuid" in item else "",
         converts_to=integer_or(item, "converts_to", 0),
         converted_from=integer_or(item, "converted_from", 0),
         former_global_ids=tuple(

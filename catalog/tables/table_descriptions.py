@@ -137,6 +137,7 @@ class TableDescription:
             left the stretch cluster, if that has gone back to before then.
         converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
         keys_converted_ms: When a key conversion gave it this id; None if none has.
+        former_uuid: The TableId that it had before then.
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
         converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
@@ -188,6 +189,7 @@ class TableDescription:
     converts_to: int = 0
     converted_from: int = 0
     keys_converted_ms: int | None = None
+    former_uuid: str = ""
 
     @property
     def is_copied(self) -> bool:
@@ -503,6 +505,8 @@ def render_table(
         "TableArn": table_arn(region, account_id, table.name),
         "TableId": table.uuid,
     }
+    if table.former_uuid:
+        shown["FormerTableId"] = table.former_uuid  # not AWS's, so SDKs leave it out
     if table.local_indexes:
         shown["LocalSecondaryIndexes"] = [
             _render_local_index(table, number, shown["TableArn"], index_sizes)

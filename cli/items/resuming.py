@@ -26,11 +26,16 @@ def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
 
     Raises `CommandFailed` if the command may do neither.
     """
-    digest = task.digest
-    same = [each for each in jobs if each.digest == digest]
+    digest, former = task.digest, task.former_digest
+    # A key conversion spoils the positions of an unfinished job, but what a finished one has done stays done.
+    same = [
+        each
+        for each in jobs
+        if each.digest == digest or (each.digest == former and each.finished_at)
+    ]
     unfinished = next((each for each in same if not each.finished_at), None)
     named = next((each for each in jobs if each.name == (name or default_name(task))), None)
-    if named is not None and named.digest != digest:
+    if named is not None and named not in same:
         raise CommandFailed(
             f"the job {named.name} was started with other arguments, or on an earlier table of this name"
             f" ({named.action}; {named.summary}). Give the same expressions, names and values, or another --job"

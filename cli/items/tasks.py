@@ -78,10 +78,19 @@ class Task:
     @property
     def digest(self) -> str:
         """A text that is the same for two tasks only if they do the same to the same table."""
+        return self._digest_for(self.table)
+
+    @property
+    def former_digest(self) -> str | None:
+        """The digest that the task had before a key conversion gave its table a new TableId, if one has."""
+        former = self.table.get("FormerTableId")
+        return self._digest_for(self.table | {"TableId": former}) if former else None
+
+    def _digest_for(self, description: Members) -> str:
         given = self._given
         texts = [" ".join((each or "").split()) for each in self._texts().values()]
         # Without the URL: the table is the same behind every router.
-        table = identity_of("", self.table)
+        table = identity_of("", description)
         named = [self.action, table, texts, given.index_name, given.names or {}]
         data = msgspec.json.encode(named, order="sorted") + comparable_item(self.values)
         return hashlib.sha256(data).hexdigest()

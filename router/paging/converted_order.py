@@ -17,13 +17,15 @@ MARKED_MS: Final = 300_000
 """How long after a conversion an `ExclusiveStartKey` needs the mark. A later one counts as of the new order."""
 CLOCKS_MS: Final = 10_000
 """How much longer the mark is given, for the time between two pages and for routers whose clocks are behind."""
+UNMARKABLE_MS: Final = 30_000
+"""How long after a conversion a position is refused whose protocol has no room for the mark."""
 MARK: Final = "quorate:converted"
 BEGIN_AGAIN: Final = (
     "a key conversion has changed the order of the table. Begin again at the first page"
 )
 
-_MARKED: Final = {"BOOL": True}
-"""No key attribute can have this value."""
+_MARKED: Final = {"S": "yes"}
+"""A string, since programs that encode positions for their own clients expect only the types of keys."""
 
 
 def marked(position: Item) -> Item:
@@ -40,6 +42,13 @@ def last_evaluated_key(table: TableDescription, key: Item, now_ms: float) -> Ite
     """Return what a client gets for the last key of a page whose order a conversion changes."""
     since_ms = table.keys_converted_ms
     return marked(key) if since_ms and now_ms < since_ms + MARKED_MS + CLOCKS_MS else key
+
+
+def presumed_start_key(table: TableDescription, key: Item, now_ms: float) -> Item:
+    """Return the `ExclusiveStartKey` for a position that cannot carry the mark, as that of a table in DAX."""
+    since_ms = table.keys_converted_ms
+    is_presumed_new = since_ms and now_ms >= since_ms + UNMARKABLE_MS
+    return last_evaluated_key(table, key, now_ms) if is_presumed_new else key
 
 
 def check_start_key(table: TableDescription, start_key: Item, now_ms: float) -> None:

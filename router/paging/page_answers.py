@@ -32,7 +32,7 @@ def serve_page(
             return make_plan(entry, checked)
         start_key = unmarked(checked.start_key)
         plan = make_plan(entry, msgspec.structs.replace(checked, start_key=start_key))
-        if _follows_digests(request, plan):
+        if _follows_digests(request, plan, entry):
             check_start_key(entry.stored, checked.start_key, call.services.wall_clock() * 1000)
         return plan
 
@@ -47,16 +47,19 @@ def serve_page(
         key, end, table = page.last_key, plan.last_item, page.entry.stored
         if key is None or (end is not None and key[end[0]] == end[1]):
             key = None
-        elif table.keys_converted_ms is not None and _follows_digests(request, plan):
+        elif table.keys_converted_ms is not None and _follows_digests(request, plan, page.entry):
             key = last_evaluated_key(table, key, call.services.wall_clock() * 1000)
         call.succeed(_body(request, plan, page, key))
 
     open_table(call, request.TableName, read)
 
 
-def _follows_digests(request: QueryInput | ScanInput, plan: PagePlan) -> bool:
+def _follows_digests(request: QueryInput | ScanInput, plan: PagePlan, entry: TableEntry) -> bool:
     """Whether the order of a page depends on digests, and not on sort keys alone."""
-    return isinstance(request, ScanInput) or plan.target.global_index is not None
+    index = plan.target.global_index
+    # No two entries of an index have equal keys if those include the table's.
+    has_ties = index is not None and not set(entry.schema.names) <= set(index.key_names)
+    return isinstance(request, ScanInput) or has_ties
 
 
 def _body(

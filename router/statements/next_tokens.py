@@ -21,7 +21,7 @@ TOKEN_LENGTH_MAX: Final = 32_768
 """The most characters that the API allows a request's NextToken."""
 _DIGEST_BYTES: Final = 16
 
-_Place: TypeAlias = int | dict[str, dict[str, str | bool]]
+_Place: TypeAlias = int | dict[str, dict[str, str]]
 _decode_json = msgspec.json.Decoder(tuple[Literal[1], str, _Place]).decode
 _decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
 

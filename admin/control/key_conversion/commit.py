@@ -82,6 +82,7 @@ def _converted_row(
         converts_to=0,
         converted_from=table.table_id,
         keys_converted_ms=now_ms,
+        former_uuid=table.uuid,
         version=max(table.version, copy.version) + 1,
         rules_version=max(table.rules_version, copy.rules_version) + 1,
     )

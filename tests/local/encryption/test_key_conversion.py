@@ -239,7 +239,7 @@ def check_fields(old, new):
     assert changed == {
         *("table_id", "uuid", "key_schema", "status", "version", "rules_version", "archive"),
         *("stream", "last_stream_label", "is_fenced"),
-        *("converts_to", "converted_from", "keys_converted_ms"),
+        *("converts_to", "converted_from", "keys_converted_ms", "former_uuid"),
     }
 
 

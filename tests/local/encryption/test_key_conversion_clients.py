@@ -1,0 +1,118 @@
+"""What a key conversion means for `quorate items`, programs that page, and requests for replicas."""
+
+import asyncio
+
+import pytest
+
+from admin.control.key_conversion import jobs
+from proto.admin_pb2 import ConvertKeysRequest
+from tests.conformance.tables import create_request
+from tests.local.database import HERE, Refused, on_loop
+from tests.local.encryption.test_key_conversion import ARN, commit, page, with_orders
+from tests.local.items.served import Served, values
+from tests.local.strong_tables.in_process import three_regions
+from tests.simulation.patching import mutated
+from tests.support.plain_keys import plain_keys
+from tests.support.strong_tables import THERE, strong_request
+
+
+@on_loop
+async def test_a_finished_update_is_not_repeated_after_a_conversion(tmp_path):
+    async with with_orders(tmp_path, 3) as cluster:
+        loop = asyncio.get_running_loop()
+        served = Served(cluster, lambda work: asyncio.run_coroutine_threadsafe(work, loop).result())
+
+        async def add(amount, *flags):
+            words = ("--update-expression", "ADD n :n", "--all-items", *values(n=amount), *flags)
+            return await asyncio.to_thread(served.items, "update", "orders", "--yes", *words)
+
+        assert [(await add(1)).code, (await add(10, "--job=ten")).code] == [0, 0]
+        await commit(cluster)
+        assert "is not repeated" in (await add(1)).err
+        ran = await add(10, "--job=ten")
+        assert (ran.code, "was finished" in ran.err) == (0, True), ran
+        assert (await add(100)).code == 0
+        items = (await cluster.call("Scan", TableName="orders"))["Items"]
+        assert [each["n"]["N"] for each in items] == ["111"] * 3
+
+
+@on_loop
+async def test_a_position_survives_a_program_that_takes_all_its_values_for_strings(tmp_path):
+    async with with_orders(tmp_path, 20) as cluster:
+        await commit(cluster)
+        last = (await page(cluster, "table"))["LastEvaluatedKey"]
+        kept = {name: {"S": value["S"]} for name, value in last.items()}
+        assert (await page(cluster, "table", {"LastEvaluatedKey": kept}))["Count"] == 7
+
+
+@on_loop
+async def test_a_query_of_an_index_without_equal_keys_goes_on_unmarked(tmp_path):
+    keys = [{"AttributeName": "sk", "KeyType": "HASH"}, {"AttributeName": "pk", "KeyType": "RANGE"}]
+    index = {"IndexName": "inverted", "KeySchema": keys, "Projection": {"ProjectionType": "ALL"}}
+    query = {
+        "TableName": "pairs",
+        "IndexName": "inverted",
+        "KeyConditionExpression": "sk = :x",
+        "ExpressionAttributeValues": {":x": {"S": "x"}},
+        "Limit": 2,
+    }
+    async with with_orders(tmp_path) as cluster:
+        with plain_keys():
+            request = create_request("pairs", "SS", GlobalSecondaryIndexes=[index])
+            await cluster.call("CreateTable", **request)
+        await cluster.put("pairs", *"abcde", sk={"S": "x"})
+        last = (await cluster.call("Query", **query))["LastEvaluatedKey"]
+        await commit(cluster, "pairs")
+        second = await cluster.call("Query", **query, ExclusiveStartKey=last)
+        assert [each["pk"]["S"] for each in second["Items"]] == ["c", "d"]
+        assert second["LastEvaluatedKey"].keys() == {"pk", "sk"}
+
+
+@on_loop
+async def test_no_request_reaches_the_copy(tmp_path):
+    async with with_orders(tmp_path, 3) as cluster:
+        with mutated([(jobs, "COPYING_MAX", 0)]):
+            await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name="orders"), None)
+            await cluster.until(lambda view: any(each.is_opened for each in view.tables.values()))
+            await cluster.database.router(HERE).catalog.catch_up()
+            (name,) = (each for each in cluster.admin.catalog.view.tables if "~" in each)
+            arn, key = ARN.replace("orders", name), {"pk": {"S": "0"}}
+            requests = [
+                ("ExecuteStatement", {"Statement": f'SELECT * FROM "{name}"'}),
+                ("ListTagsOfResource", {"ResourceArn": arn}),
+                ("TagResource", {"ResourceArn": arn, "Tags": [{"Key": "a", "Value": "b"}]}),
+                ("GetResourcePolicy", {"ResourceArn": arn}),
+            ]
+            for each in (name, arn):
+                table = {"TableName": each}
+                requests += [
+                    *((verb, table) for verb in ("DescribeTable", "DeleteTable", "Scan")),
+                    ("DescribeTimeToLive", table),
+                    ("DescribeContinuousBackups", table),
+                    ("CreateBackup", table | {"BackupName": "backup"}),
+                    ("UpdateTable", table | {"DeletionProtectionEnabled": True}),
+                    ("PutItem", table | {"Item": key}),
+                    ("BatchGetItem", {"RequestItems": {each: {"Keys": [key]}}}),
+                    ("TransactGetItems", {"TransactItems": [{"Get": table | {"Key": key}}]}),
+                ]
+            for operation, members in requests:
+                with pytest.raises(Refused, match=r"Validation|NotFound|AccessDenied"):
+                    await cluster.call(operation, **members)
+
+
+@on_loop
+async def test_a_table_gets_no_replica_until_its_conversion_has_ended():
+    replica = {"TableName": "items", "ReplicaUpdates": [{"Create": {"RegionName": THERE}}]}
+    async with three_regions() as db:
+        with plain_keys():
+            await db.create()
+        api, catalog = db._instance.regions[HERE].admin.api, db.router(HERE).catalog
+        with mutated([(jobs, "COPYING_MAX", 0)]):
+            await api.ConvertKeys(ConvertKeysRequest(table_name="items"), None)
+            for request in (replica, strong_request("items")):
+                with pytest.raises(Refused, match=r"ResourceInUseException.*being converted"):
+                    await db.call("UpdateTable", **request)
+        assert await catalog.wait_for(
+            lambda view: view.tables["items"].converted_from and not view.jobs, 60
+        )
+        await db.call("UpdateTable", **replica)
