@@ -180,7 +180,9 @@ class ReadTransaction:
     def _looked_up(self, known: TableEntry, found: TableEntry | DynamoDBError) -> None:
         if isinstance(found, TableEntry) and found.is_same_table(known):
             if found.schema != known.schema:
-                self._failure = TablesApartError()  # a key conversion: the caller makes the keys anew
+                self._failure = (
+                    TablesApartError()
+                )  # a key conversion: the caller makes the keys anew
             self._keys = [
                 (found, with_table_id(key, found.table_id))
                 if entry.name == found.name

@@ -131,7 +131,9 @@ def test_the_job_waits_until_a_damaged_directory_is_deleted():
         core = node.product.core
         with mock.patch.object(core, "disk", replace(core.disk, keys_set_aside=set_aside.copy)):
             work.convert()
-            reason = f"storage node {node.name} may have its old keys in data/damaged-1: delete that"
+            reason = (
+                f"storage node {node.name} may have its old keys in data/damaged-1: delete that"
+            )
             work.regions.until(lambda: work.reason() == reason)
             work.regions.run(10.0)
             assert (work.step(), work.reason()) == (Step.CLOSE, reason)
