@@ -10,7 +10,9 @@ Steps:
   down     0.5 times, until the cluster is well: for 2 s, 95 % of the calls that are due succeed within 1 s
   stall    0.7 times, while the storage nodes pause for 3 s, and then until the cluster is well
   memory   5 times for --minutes, with the resident memory of each process
+  sustain  64 workers for --minutes, with a row for each minute, and the last one's rate divided by the second's
 A cluster that does not get well is replaced. The workload parallel_scan compares numbers of workers instead.
+In the end, the global indexes of puts and batches are compared with their table.
 
 Columns:
   offered    calls that really began, divided by the capacity; below the step's while --calls-max are under way
@@ -44,6 +46,7 @@ from tests.bench.systems import ROOT
 from tests.upgrade.releases import check_out
 
 ALL_WORKLOADS = WORKLOADS | {"parallel_scan": PARALLEL_SCAN}
+NAMED_STEPS = ("down", "stall", "memory", "sustain")
 CROWD_STEPS = 4
 """Workers scan for as long as this many steps take, since a slowed cluster serves few full pages in one."""
 
@@ -61,6 +64,7 @@ async def _measuring(name: str, options: argparse.Namespace) -> AsyncIterator[St
                 finally:
                     await steps.clients.leave()
             steps.conclude()
+            await steps.check_indexes()
 
 
 async def _parallel_scan(name: str, options: argparse.Namespace) -> None:
@@ -86,6 +90,8 @@ async def _fixed_rates(name: str, options: argparse.Namespace) -> None:
                     continue
                 if step == "memory":
                     await steps.memory(label)
+                elif step == "sustain":
+                    await steps.sustain(step)
                 else:
                     await steps.load(f"{label}x", float(step))
                 # The next kind of client is not to inherit this one's queues.
@@ -111,13 +117,13 @@ def _options() -> argparse.Namespace:
     for flag, kind, default, meaning in (
         ("--workloads", _list_of(ALL_WORKLOADS), ",".join(ALL_WORKLOADS), "in turn"),
         ("--clients", _list_of(CLIENTS), ",".join(CLIENTS), "each kind takes all steps"),
-        ("--steps", _list_of(("down", "stall", "memory"), float), "0.7,2,5,down,stall", "in turn"),
+        ("--steps", _list_of(NAMED_STEPS, float), "0.7,2,5,down,stall", "in turn"),
         ("--workers", _list_of((), int), "4,256", "of parallel_scan"),
         ("--seconds", float, 5, "of each step with a number"),
-        ("--every", float, 0, "seconds of such a step for each row; 0: one row"),
+        ("--every", float, 0, "seconds for each row of such a step, or of sustain"),
         ("--capacity-seconds", float, 4, "for measuring the capacity"),
         ("--well-seconds", float, 15, "the longest wait for a cluster to be well"),
-        ("--minutes", float, 10, "of the step memory"),
+        ("--minutes", float, 10, "of the steps memory and sustain"),
         ("--cores", float, 0.3, "for the router and each storage node; 0: no limit"),
         ("--calls-max", int, 2000, "calls under way at a time"),
         ("--tables", int, 1, "that share the load"),

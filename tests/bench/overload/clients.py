@@ -261,7 +261,7 @@ class Clients:
                     longest = min(BACKOFF_S_MAX, BACKOFF_BASE_S * 2 ** (attempt - 1))
                     await asyncio.sleep(random.random() * longest)
                 doubtful += 1
-                outcome, body = await self._attempt(request, attempt + 1)
+                outcome, body = await self.attempt(request, attempt + 1)
                 if outcome == "ok" and (rest := unprocessed(request, body)):
                     outcome, request = "unprocessed", rest
                 self.tally.attempts[outcome] += 1
@@ -277,7 +277,8 @@ class Clients:
             if not doubtful:
                 self.refused.extend((request.table, key) for key in request.writes)
 
-    async def _attempt(self, request: Request, number: int) -> tuple[str, bytes]:
+    async def attempt(self, request: Request, number: int) -> tuple[str, bytes]:
+        """Send a request once, as the attempt of this number, and return its outcome and the answer's body."""
         connection = None
         try:
             async with asyncio.timeout(self.patience.timeout_s):

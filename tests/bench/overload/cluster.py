@@ -17,7 +17,14 @@ from catalog.tables.table_descriptions import PARTITIONS_TAG
 from tests.bench.overload.bystander import samples
 from tests.bench.overload.clients import CLIENTS, Clients, Endpoint
 from tests.bench.overload.cpu_limits import CpuLimit
-from tests.bench.overload.workloads import PARTITIONS, QUIET_TABLE, READ_ITEMS, Workload, filling
+from tests.bench.overload.workloads import (
+    INDEXES,
+    PARTITIONS,
+    QUIET_TABLE,
+    READ_ITEMS,
+    Workload,
+    filling,
+)
 from tests.bench.systems import SHARING_S_MAX, UNDIVIDED
 from tests.cluster.harness import LocalCluster, are_together, http_get, wait_until
 from tests.conformance.tables import create_request
@@ -42,6 +49,7 @@ class LoadedCluster:
         self.local = local
         self._workload = workload
         self._tables = [f"loaded{number}" for number in range(options.tables)]
+        self.indexed_tables = self._tables if workload.has_consumers else []
         server = Server(local.http, local.grpc)
         self.sdk = server.client("dynamodb", retries={"total_max_attempts": 10})
         key = server.new_user("app", {"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"})
@@ -82,15 +90,15 @@ class LoadedCluster:
         if has_consumers:
             request["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
             request["AttributeDefinitions"] += [
-                {"AttributeName": name, "AttributeType": "S"} for name in "ab"
+                {"AttributeName": name, "AttributeType": "S"} for name in INDEXES.values()
             ]
             request["GlobalSecondaryIndexes"] = [
                 {
-                    "IndexName": f"by_{name}",
+                    "IndexName": index,
                     "KeySchema": [{"AttributeName": name, "KeyType": "HASH"}],
                     "Projection": {"ProjectionType": "ALL"},
                 }
-                for name in "ab"
+                for index, name in INDEXES.items()
             ]
         self.sdk.create_table(**request)
 

@@ -11,12 +11,14 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from tests.bench.overload import indexes
 from tests.bench.overload.bystander import GAUGES, Bystander, Seen
 from tests.bench.overload.clients import CLIENTS, PROMPT_S, Clients
 from tests.bench.overload.cluster import LoadedCluster
 from tests.bench.systems import cpu_seconds
 
 CAPACITY_WORKERS = 32
+SUSTAINING_WORKERS = 64
 WARM_UP_S = 1
 DOWN_LOAD = 0.5
 STALL_LOAD = 0.7
@@ -146,6 +148,16 @@ class Steps:
                 sizes = (f"{name} {mb:.0f}" for name, mb in self._cluster.resident_mb().items())
                 self._row(label, f"MB after {line * seconds:.0f} s: {', '.join(sizes)}")
 
+    async def sustain(self, label: str) -> None:
+        """Let workers call for long, with a row for each minute. Print the last one's rate over the second's."""
+        period_s, rates = self._options.every or 60, []
+        self.clients.add_workers(self._cluster.requests, SUSTAINING_WORKERS)
+        for number in range(1, max(2, round(self._options.minutes * 60 / period_s)) + 1):
+            await asyncio.sleep(period_s)
+            rates.append(self._row(f"{label} {number}"))
+        await self.clients.leave()
+        print(f"  last ÷ second: {rates[-1] / rates[1]:.2f}", flush=True)
+
     async def _sleep(self, label: str, seconds: float) -> None:
         every = self._options.every or seconds
         while seconds > every:
@@ -187,7 +199,8 @@ class Steps:
             self._seen.append(seen)
         return seen
 
-    def _row(self, label: str, *remarks: str) -> None:
+    def _row(self, label: str, *remarks: str) -> float:
+        """End a period, print its row, and return its successes per second."""
         tally, before = self.clients.tally, self._cpu
         seconds = time.monotonic() - tally.since
         seen = self._next_period()
@@ -200,6 +213,8 @@ class Steps:
         quiet = seen.quiet.successes + seen.quiet.failures
         notes = [*remarks, *_listed(tally.attempts), *_listed(seen.quiet.attempts, "quiet: ")]
         notes += _listed(Counter(filter(None, seen.probes)), "not ready: ")
+        if backlog := max((n for name, n in seen.gauges if name == "index backlog"), default=0):
+            notes.append(f"index backlog {backlog:.0f}")
         if tally.late_s > LATE_S:
             notes.append(f"GENERATOR LATE by {tally.late_s:.1f} s")
         print(
@@ -214,6 +229,7 @@ class Steps:
             router, node
         ) > 1.1 * cores + 0.05 / seconds:
             sys.exit(f"the limit of {cores} cores did not hold")
+        return rate
 
     def conclude(self) -> None:
         """Print what the load did to the rest of the cluster. Exit if a write is not as its answer said."""
@@ -237,6 +253,14 @@ class Steps:
             print(f"  in stalls: {'; '.join(_listed(self._upsets_by_stalls))}", flush=True)
         if self.clients.acknowledged:
             self._check_writes()
+
+    async def check_indexes(self) -> None:
+        """Exit unless each index comes to hold exactly the items of its table."""
+        for table in self._cluster.indexed_tables:
+            items, wrong = await indexes.compare(self._cluster.endpoint, table)
+            print(f"  indexes of {table}: {wrong} differences from its {items} items", flush=True)
+            if wrong or not items:
+                sys.exit("the indexes do not hold what was written")
 
     def _check_writes(self) -> None:
         refused = self.clients.refused

@@ -1,6 +1,10 @@
-"""The tables and requests of each workload. No two calls write the same key, so each write can be looked for."""
+"""The tables and requests of each workload.
+
+Only `puts` writes a key twice. Each write of the others can be looked for.
+"""
 
 import json
+import random
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
@@ -8,9 +12,13 @@ PARTITIONS = 4
 COLLECTIONS = 20
 COLLECTION_ITEMS = 200
 QUIET_TABLE = "quiet"
+INDEXES = {"by_a": "a", "by_b": "b"}
+"""The global indexes of a table that has consumers, with their partition keys."""
+PUT_KEYS = 30_000
 _PAD = "x" * 40
 _KEY = '{"pk":{"S":"%s"},"sk":{"N":"%d"}}'
 _ITEM = '{"pk":{"S":"%s"},"sk":{"N":"%d"},"a":{"S":"%s"},"b":{"S":"%s"},"filler":{"S":"%s"}}'
+_LINE = '{"M":{"sku":{"S":"%s"},"count":{"N":"%d"},"tags":{"L":[{"S":"%s"},{"BOOL":true}]}}}'
 _LARGE = b'{"Item":{"filler":{"S":"%b"},"sk":{"N":"0"},' % (b"x" * 300_000)
 _FILTER = '"FilterExpression":"contains(filler, :f)","ExpressionAttributeValues":{":f":{"S":"y"}'
 
@@ -85,6 +93,16 @@ def _batch(table: str, number: int) -> Request:
     return batch_of(table, [(f"w{number}-{each}", 0) for each in range(25)])
 
 
+def _put(table: str, number: int) -> Request:
+    """Return a put of a nested item of 1 KB. It replaces an earlier one, and moves both of its index entries."""
+    text = random.Random(number).randbytes(400).hex()
+    lines = ",".join(
+        _LINE % (text[n : n + 16], n, text[n + 16 : n + 80]) for n in range(0, 800, 80)
+    )
+    keys = _ITEM % (f"w{number % PUT_KEYS}", 0, f"a{number}", f"b{number}", _PAD)
+    return _request("PutItem", table, f'"Item":{keys[:-1]},"lines":{{"L":[{lines}]}}}}')
+
+
 def _large_put(table: str, number: int) -> Request:
     text = f'"pk":{{"S":"w{number}"}}}},"TableName":"{table}"}}'
     return Request("PutItem", table, text, (f"w{number}",), _LARGE)
@@ -125,6 +143,7 @@ WORKLOADS = {
     "gets": Workload(_get, READ_ITEMS),
     "queries": Workload(_query, READ_ITEMS),
     "scans": Workload(_short_page, 2 * READ_ITEMS),
+    "puts": Workload(_put, has_consumers=True),
     "batches": Workload(_batch, has_consumers=True),
     "large": Workload(_large_put),
     "transactions": Workload(_transaction),

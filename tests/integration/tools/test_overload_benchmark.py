@@ -2,10 +2,12 @@
 
 import asyncio
 import json
+from collections import Counter
 
 import pytest
 
 from tests.bench.overload.clients import Clients, Endpoint, Patience, outcome_of
+from tests.bench.overload.indexes import differences
 from tests.bench.overload.steps import well_after
 from tests.bench.overload.workloads import batch_of
 
@@ -21,7 +23,7 @@ class _Scripted(Clients):
         super().__init__(Endpoint("", "", "", "", ""), Patience(1, len(answers)))
         self._answers = iter(answers)
 
-    async def _attempt(self, request, _number):
+    async def attempt(self, request, _number):
         status, body = next(self._answers)
         return outcome_of(status, body), body
 
@@ -50,3 +52,8 @@ def test_a_write_counts_as_refused_only_if_every_attempt_was(answers, refused, s
 def test_well_takes_two_seconds_in_which_nearly_all_calls_are_prompt(prompt_of_50, until, expected):
     prompt = [103 + number / 100 for number in range(700) if number % 50 < prompt_of_50]
     assert well_after(prompt, since=100, until=until, rate=100) == expected
+
+
+@pytest.mark.parametrize(("entries", "wrong"), [("ba", 0), ("a", 1), ("abb", 1), ("ac", 2)])
+def test_an_index_differs_by_missing_surplus_and_outdated_entries(entries, wrong):
+    assert differences(Counter("ab"), Counter(entries)) == wrong
