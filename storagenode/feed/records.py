@@ -1,25 +1,31 @@
 """Encodes change feed records as msgpack and reads them from the engine. `stored_items` packs and opens them."""
 
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import Iterator
+from typing import Final
 
 import msgspec
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import open_feed_record, pack_feed_record
-from proto.wire.feed_messages import DecidedRecord, FeedRecord
+from proto.wire.feed_messages import FeedRecord
 from storagenode.engines.engine import View, feed_key
 
-RecordT = TypeVar("RecordT", bound=FeedRecord)
+_WITHOUT_SIZES: Final = FeedRecord.__struct_fields__.index("old_size")
+_UNDECIDED: Final = FeedRecord.__struct_fields__.index("decided_us")
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(FeedRecord).decode
-_decode_decided = msgspec.msgpack.Decoder(DecidedRecord).decode
 
 
 def encode_feed_record(record: FeedRecord) -> bytes:
-    """The stored form."""
-    return pack_feed_record(_encode(record))
+    """Return the stored form.
+
+    A record without sizes has the bytes that release 1.0.0rc1 stores, since scrubs compare replicas byte by byte.
+    """
+    if record.new_size or record.old_size:
+        return pack_feed_record(_encode(record))
+    count = _WITHOUT_SIZES if record.decided_us or record.has_undo else _UNDECIDED
+    return pack_feed_record(_encode(msgspec.structs.astuple(record)[:count]))
 
 
 def decode_feed_record(data: bytes) -> FeedRecord:
@@ -36,23 +42,8 @@ def decode_feed_record(data: bytes) -> FeedRecord:
         raise Corruption("feed record", "msgpack of a record", error) from error
 
 
-def decode_decided_record(data: bytes) -> DecidedRecord:
-    """Decode a stored feed record; its `decided_us` is 0 where the change was decided by its own log entry."""
-    try:
-        return _decode_decided(open_feed_record(data))
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise Corruption("feed record", "msgpack of a record", error) from error
-
-
 def read_feed(view: View, group: int, after: int, upto: int) -> Iterator[FeedRecord]:
-    """The records in (after, upto] of a partition's feed, in order and without gap; raises as `read_feed_as`."""
-    return read_feed_as(decode_feed_record, view, group, after, upto)
-
-
-def read_feed_as(
-    decode: Callable[[bytes], RecordT], view: View, group: int, after: int, upto: int
-) -> Iterator[RecordT]:
-    """Yield the records in (after, upto] of a partition's feed, each decoded by `decode`.
+    """Yield the records in (after, upto] of a partition's feed, in order and without gap.
 
     Raises:
         EngineFailure: The engine cannot read.
@@ -63,7 +54,7 @@ def read_feed_as(
     cursor = view.iterate(feed_key(group, after + 1), feed_key(group, upto + 1))
     try:
         for _, data in cursor:
-            record = decode(data)
+            record = decode_feed_record(data)
             position += 1
             if record.position != position:
                 raise Corruption("change feed", f"record {position}", f"record {record.position}")

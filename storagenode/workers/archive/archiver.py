@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.archive_messages import Archived, ArchiveReport, AskArchive
-from proto.wire.feed_messages import DecidedRecord, TableRules
+from proto.wire.feed_messages import FeedRecord, TableRules
 from proto.wire.link import Link
 from raft.group import GroupId
 from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_at_home
@@ -32,7 +32,7 @@ from storagenode.engines.engine import Engine, feed_key
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.holds import crowds_disk
-from storagenode.feed.records import decode_decided_record, read_feed_as
+from storagenode.feed.records import read_feed
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.workers.archive.base_copies import BaseCopies, is_due
@@ -317,7 +317,7 @@ class _Archive:
         Positions alone prove nothing: a feed that was reset can grow past the lost one while the store is away.
         """
         engine, group = self._dependencies.engine, self.replica.group_id
-        (record,) = read_feed_as(decode_decided_record, engine, group, name.upto - 1, name.upto)
+        (record,) = read_feed(engine, group, name.upto - 1, name.upto)
         return name.first_us <= (record.decided_us or record.timestamp) <= name.last_us
 
     def _break(self, reason: str) -> None:
@@ -326,9 +326,9 @@ class _Archive:
             log.warning("the archive may get a gap", extra=extra)
         self._is_broken = True
 
-    async def _read_changes(self, upto: int) -> tuple[list[DecidedRecord], _Foreign]:
+    async def _read_changes(self, upto: int) -> tuple[list[FeedRecord], _Foreign]:
         """A segment's worth of the changes that the store lacks; none if they are not wanted any more."""
-        changes: list[DecidedRecord] = []
+        changes: list[FeedRecord] = []
         foreign: _Foreign = {}
         size, at = 0, self._stands.position
         engine, group = self._dependencies.engine, self.replica.group_id
@@ -341,7 +341,7 @@ class _Archive:
             last = min(at + SLICE_RECORDS + CATCH_UP_FACTOR * written, upto)
             rules, owned = self.replica.feed.rules, (self.replica.start, self.replica.end)
             rule = None if rules is None else rules.replication
-            for record in read_feed_as(decode_decided_record, engine, group, at, last):
+            for record in read_feed(engine, group, at, last):
                 if origin := origin_of(engine, record, rule, owned):
                     foreign[len(changes)] = origin
                 changes.append(record)
@@ -353,7 +353,7 @@ class _Archive:
         return changes, foreign
 
     async def _write_segment(
-        self, records: list[DecidedRecord], foreign: _Foreign, position: int, closed_us: int
+        self, records: list[FeedRecord], foreign: _Foreign, position: int, closed_us: int
     ) -> None:
         """Write changes; the feed up to `position` has all that are not later than `closed_us`."""
         changes = [(each.key, each.new, each.decided_us or each.timestamp) for each in records]

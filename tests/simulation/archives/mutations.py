@@ -17,7 +17,7 @@ from runtime.archive.chains import Chain
 from runtime.archive.formats import BaseName, Progress
 from runtime.archive.plans import WindowReader
 from runtime.archive.reading import PlanReader
-from storagenode.feed.records import decode_decided_record
+from storagenode.feed.records import read_feed
 from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.transactions.transaction_state import Transactions
@@ -64,8 +64,8 @@ async def _cut_early_in_one(self: WindowReader, at_us: int, base_us: int = 0) ->
     return plan
 
 
-def _own_time(data: bytes) -> Any:
-    return replace(decode_decided_record(data), decided_us=0)
+def _own_time(*where: Any) -> Any:
+    return (replace(record, decided_us=0) for record in read_feed(*where))
 
 
 def _always_loading(self: LeaderFeed, state: Any) -> None:
@@ -104,7 +104,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "a lost split": (WindowReader, "choose_bases", _without_ancestors_changes),
     "parts of a transaction at their own times": (
         storagenode.workers.archive.archiver,
-        "decode_decided_record",
+        "read_feed",
         _own_time,
     ),
     "decisions earlier than their marks": (LeaderTransactions, "follow", lambda self, time: None),

@@ -18,7 +18,7 @@ def test_an_archive_reads_faster_than_its_partition_writes(monkeypatch, written_
     def write():
         replica.feed_position += written_per_turn
 
-    def read(decode, engine, group, after, last):
+    def read(engine, group, after, last):
         slices.append(last - after)
         asyncio.get_running_loop().call_soon(write)
         for position in range(after + 1, last + 1):
@@ -34,7 +34,7 @@ def test_an_archive_reads_faster_than_its_partition_writes(monkeypatch, written_
         )
         return await archiver._Archive._read_changes(archive, 5_000)
 
-    monkeypatch.setattr(archiver, "read_feed_as", read)
+    monkeypatch.setattr(archiver, "read_feed", read)
     assert len(asyncio.run(read_backlog())[0]) == 5_000
     assert len(slices) == turns
 

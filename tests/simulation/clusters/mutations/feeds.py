@@ -99,10 +99,11 @@ def _record_all_changes(
     key: bytes,
     old_body: bytes | None,
     new_body: bytes | None,
+    sizes: tuple[int, int],
     **decided: bool,
 ) -> Any:
     """Writes that change nothing are recorded, too."""
-    recorded = _CHANGE(self, kind, key, old_body, new_body, **decided)
+    recorded = _CHANGE(self, kind, key, old_body, new_body, sizes, **decided)
     is_change = recorded.is_change or (self._kind == Kind.ITEM_CHANGE and old_body is not None)
     return recorded._replace(is_change=is_change, old=recorded.old or old_body)
 
