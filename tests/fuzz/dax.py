@@ -8,11 +8,12 @@ from collections import Counter
 from types import SimpleNamespace
 
 import uvloop
+from cbor2 import CBORTag
 
 from router.transports.dax.connection import Connection, Shared
 from router.transports.dax.node import Node
 from services.dax.wire.answers import SUCCESS
-from services.dax.wire.cbor import Malformed, Tagged, decode_all, encode
+from services.dax.wire.cbor import Malformed, decode_all, encode
 from services.dax.wire.methods import MAGIC, METHODS
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, started
@@ -29,7 +30,7 @@ def any_value(rng, depth=3):
                 for _ in range(rng.randrange(3))
             }
         case 7:
-            return Tagged(rng.choice((4, 3321, 3322, 3323, 3324)), any_value(rng, depth - 1))
+            return CBORTag(rng.choice((4, 3321, 3322, 3323, 3324)), any_value(rng, depth - 1))
         case 0 | 1:
             return rng.randrange(-1, 28)
     return rng.choice(
@@ -42,9 +43,9 @@ def _requests(list_id):
     table, key, values = (
         b"items",
         encode("a") + b"\xc1\x1c\x00\x00",
-        (list_id, [Tagged(4, [-1, 15]), {"m": Tagged(3321, ["s"])}]),
+        (list_id, [CBORTag(4, [-1, 15]), {"m": CBORTag(3321, ["s"])}]),
     )
-    path, value = [18, "v", Tagged(3324, 0)], [17, 0]
+    path, value = [18, "v", CBORTag(3324, 0)], [17, 0]
     condition = ([1, [7, [8, [9, path, value, value]], [10, [16, path], [value]]], [3]],)
     update, projection = (
         ([1, [[19, [18, "n"], [25, value, value]], [22, [18, "x"]]], [1]],),
@@ -73,8 +74,8 @@ def _mutated(rng, value):
     if rng.random() < 0.04:
         return any_value(rng)
     match value:
-        case Tagged(tag, inner):
-            return Tagged(tag, _mutated(rng, inner))
+        case CBORTag(tag=tag, value=inner):
+            return CBORTag(tag, _mutated(rng, inner))
         case tuple():
             data = bytearray(encode(*(_mutated(rng, each) for each in value)))
             if rng.random() < 0.2:

@@ -12,7 +12,7 @@ from router.paging.converted_order import presumed_start_key
 from router.transports.dax.cache import Entry, Flight
 from router.transports.dax.call import DaxCall, Members, Table
 from services.dax.wire import answers
-from services.dax.wire.cbor import Encoded, encode
+from services.dax.wire.cbor import encode, encode_array
 from services.dax.wire.expressions import ExpressionWriter, read_paths
 from services.dax.wire.items import (
     Item,
@@ -322,17 +322,18 @@ class _PageRead:
             answers.COUNT, answer["Count"], answers.SCANNED_COUNT, answer["ScannedCount"]
         )
         if "Items" in answer:
-            shown += encode(answers.ITEMS, [await self._item(each) for each in answer["Items"]])
+            items = [await self._item(each) for each in answer["Items"]]
+            shown += encode(answers.ITEMS) + encode_array(items)
         if last := answer.get("LastEvaluatedKey"):
             key = encode_index_key(last) if self._is_index else encode_key(last, self._table.schema)
             shown += encode(answers.LAST_KEY, key)
         return shown
 
-    async def _item(self, item: Item) -> Encoded:
+    async def _item(self, item: Item) -> bytes:
         call, table = self._call, self._table
         if self._paths is None:
             data = encode([encode_key(item, table.schema), await call.values_of(table, item)])
         else:
             data = encode(project(item, self._paths))
         await call.pace(data)
-        return Encoded(data)
+        return data

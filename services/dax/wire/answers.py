@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from datamodel.errors import ReplicatedWriteConflictError
-from services.dax.wire.cbor import Encoded, encode
+from services.dax.wire.cbor import encode
 from services.dax.wire.items import to_cbor
 
 SUCCESS: Final = encode([])
 ITEM, CONSUMED_CAPACITY, ATTRIBUTES, COLLECTION_METRICS = range(4)
 ITEMS, COUNT, LAST_KEY, SCANNED_COUNT = range(7, 11)
-ONLY_ITEM: Final = encode({ITEM: Encoded()})
+ONLY_ITEM: Final = encode({ITEM: None}).removesuffix(encode(None))
 
 _OF_DYNAMODB: Final = {
     "ProvisionedThroughputExceededException": 40,

@@ -1,7 +1,14 @@
-"""The CBOR (RFC 8949) of DAX: `Scanner` finds where values end in a stream, and `decode_all` reads them."""
+"""The CBOR (RFC 8949) of DAX: `Scanner` finds where values end in a stream, and `decode_all` reads them.
+
+cbor2 only encodes. Its decoder would build objects for tags that no client of DAX sends, such as regular
+expressions. Here a tag stays a `CBORTag`, unless it is that of a big integer.
+"""
 
 import struct
-from typing import Any, Final, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cbor2 import CBORTag, dumps
 
 from datamodel.errors import ValidationError
 from datamodel.protocols.cbor import head
@@ -34,19 +41,6 @@ class Malformed(ValidationError):
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"Malformed DAX request: {reason}")
-
-
-class Tagged(NamedTuple):
-    """A value with a tag, other than a big integer."""
-
-    tag: int
-    value: Any
-
-
-class Encoded(bytes):
-    """CBOR that `encode` takes as it is."""
-
-    __slots__ = ()
 
 
 def _head(data: bytes | bytearray, at: int) -> tuple[int, int, int]:
@@ -157,7 +151,7 @@ def _value(data: bytes, start: int, depth: int) -> tuple[Any, int]:
 
 def _tagged(tag: int, value: Any) -> Any:
     if tag not in _BIG_TAGS:
-        return Tagged(tag, value)
+        return CBORTag(tag, value)
     if not isinstance(value, bytes) or len(value) > BIG_INTEGER_BYTES_MAX:
         raise Malformed("a number has too many digits")
     return int.from_bytes(value) if tag == _BIG_TAGS[0] else ~int.from_bytes(value)
@@ -176,33 +170,18 @@ def _joined(major: int, values: list[Any]) -> Any:
 
 
 def encode(*values: object) -> bytes:
-    """Return the CBOR of some values, one after another."""
-    return b"".join(map(_encode, values))
+    """Return the CBOR of some values, one after another. An integer that may be large comes from `integer`."""
+    return dumps(values)[len(head(ARRAY, len(values))) :]
 
 
-def _encode(value: object) -> bytes:
-    match value:
-        case str():
-            raw = value.encode()
-            return head(TEXT, len(raw)) + raw
-        case bytes():
-            return value if type(value) is Encoded else head(BYTES, len(value)) + value
-        case None | bool():
-            return b"\xf6" if value is None else b"\xf5" if value else b"\xf4"
-        case int():
-            number = max(value, ~value)
-            if number < 1 << 53:  # what JavaScript reads exactly
-                return head(value < 0, number)
-            return _encode(
-                Tagged(_BIG_TAGS[value < 0], number.to_bytes((number.bit_length() + 7) // 8))
-            )
-        case Tagged():
-            return head(TAG, value.tag) + _encode(value.value)
-        case list():
-            return head(ARRAY, len(value)) + encode(*value)
-        case dict():
-            return head(MAP, len(value)) + b"".join(
-                _encode(key) + _encode(each) for key, each in value.items()
-            )
-        case _:
-            return struct.pack(">Bd", 0xFB, value)
+def encode_array(elements: Sequence[bytes]) -> bytes:
+    """Return the CBOR of an array whose elements are CBOR already."""
+    return head(ARRAY, len(elements)) + b"".join(elements)
+
+
+def integer(value: int) -> int | CBORTag:
+    """Return an integer for `encode`. It is a big one beyond what JavaScript reads exactly."""
+    if -(1 << 53) <= value < 1 << 53:
+        return value
+    number = max(value, ~value)
+    return CBORTag(_BIG_TAGS[value < 0], number.to_bytes((number.bit_length() + 7) // 8))

@@ -6,8 +6,10 @@ So DynamoDB's own checks and permissions apply. Names and values appear only beh
 from collections.abc import Iterable
 from typing import Any, Final
 
+from cbor2 import CBORTag
+
 from datamodel.expressions import parse_projection
-from services.dax.wire.cbor import Malformed, Tagged
+from services.dax.wire.cbor import Malformed
 from services.dax.wire.items import Path, from_cbor, nested
 
 _AND, _OR, _NOT, _BETWEEN, _IN = range(6, 11)
@@ -63,7 +65,7 @@ def _step(step: object) -> str | int:
     match step:
         case str():
             return step
-        case Tagged(tag, int(index)) if tag == _LIST_INDEX and index >= 0:
+        case CBORTag(tag=tag, value=int(index)) if tag == _LIST_INDEX and index >= 0:
             return int(index)
     raise Malformed("no document path")
 

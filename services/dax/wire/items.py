@@ -7,11 +7,13 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
+from cbor2 import CBORTag
+
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.key_encoding import KeySchema
 from datamodel.items.numbers import normalise_number
-from services.dax.wire.cbor import Malformed, Tagged, decode, decode_all, encode
+from services.dax.wire.cbor import Malformed, decode, decode_all, encode, integer
 from services.dax.wire.sort_numbers import decode_sort_number, encode_sort_number
 
 Item: TypeAlias = dict[str, Any]
@@ -49,9 +51,9 @@ def from_cbor(value: object) -> AttributeValue:
             return {"L": list(map(from_cbor, value))}
         case dict() if all(isinstance(name, str) for name in value):
             return {"M": {name: from_cbor(each) for name, each in value.items()}}
-        case Tagged(tag, [int(exponent), int(mantissa)]) if tag == _DECIMAL:
+        case CBORTag(tag=tag, value=[int(exponent), int(mantissa)]) if tag == _DECIMAL:
             return {"N": normalise_number(f"{mantissa}E{exponent}")}
-        case Tagged(tag, list(members)) if tag in _SETS:
+        case CBORTag(tag=tag, value=list(members)) if tag in _SETS:
             found = [each.get(_SETS[tag][0]) for each in map(from_cbor, members)]
             if None not in found:
                 return {_SETS[tag]: found}
@@ -66,11 +68,8 @@ def to_cbor(value: AttributeValue) -> object:
             return content
         case "N":
             whole, _, fraction = content.partition(".")
-            return (
-                Tagged(_DECIMAL, [-len(fraction), int(whole + fraction)])
-                if fraction
-                else int(whole)
-            )
+            number = integer(int(whole + fraction))
+            return CBORTag(_DECIMAL, [-len(fraction), number]) if fraction else number
         case "B":
             return b64decode(content)
         case "L":
@@ -80,7 +79,7 @@ def to_cbor(value: AttributeValue) -> object:
         case "NULL":
             return None
         case _:
-            return Tagged(_SET_TAGS[kind], [to_cbor({kind[0]: each}) for each in content])
+            return CBORTag(_SET_TAGS[kind], [to_cbor({kind[0]: each}) for each in content])
 
 
 # --- keys ---

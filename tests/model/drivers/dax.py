@@ -7,9 +7,11 @@ import socket
 from functools import cache, reduce
 from typing import Any
 
+from cbor2 import CBORTag
+
 from datamodel.items.key_encoding import KeySchema
 from services.dax.wire import answers, items
-from services.dax.wire.cbor import Malformed, Tagged, decode, decode_all, encode
+from services.dax.wire.cbor import Malformed, decode, decode_all, encode
 from services.dax.wire.methods import MAGIC, METHODS, RETURNS_OLD_ITEM, SERVICE, TRANSACTION_ACTIONS
 from tests.model.checking.session import Answer
 from tests.model.notations.requests import Members
@@ -39,7 +41,7 @@ def _tree(tree: Any, values: list[Any]) -> list[Any]:
     if isinstance(tree, tuple):
         return [
             _NODES.index("path"),
-            *(Tagged(_LIST_INDEX_TAG, each) if isinstance(each, int) else each for each in tree),
+            *(CBORTag(_LIST_INDEX_TAG, each) if isinstance(each, int) else each for each in tree),
         ]
     code, operands = _NODES.index(tree.name), [_tree(each, values) for each in tree.operands]
     if tree.name in ("AND", "OR"):
