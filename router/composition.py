@@ -55,11 +55,11 @@ from runtime.process.stores import new_sightings
 from runtime.settings import general as settings
 from runtime.settings.access import AUTH_REFRESH, OIDC_ISSUERS
 from runtime.settings.audit import AUDIT_ITEMS
-from runtime.settings.encryption import TRUST_PLAIN_BACKUPS
+from runtime.settings.encryption import ON, TRUST_PLAIN_BACKUPS
 from runtime.settings.history import HISTORY_DAYS
 from runtime.settings.listeners import REGION_URLS, DaxOptions, parse_region_urls
 from runtime.settings.oidc_issuers import parse_issuers
-from runtime.settings.placement import ROUND_TRIP
+from runtime.settings.placement import CROSS_ZONE_PAGES, ROUND_TRIP
 from runtime.settings.setting import set_by
 from runtime.settings.stretch import STRONG_TABLE_LIMITS, StretchOptions
 from runtime.settings.tracing import SLOW_REQUEST, TRACE_SAMPLE
@@ -78,6 +78,7 @@ class Options:
     ttl_change_interval_s: float = set_by(settings.TTL_CHANGE_INTERVAL)
     strong_table_limits: str = set_by(STRONG_TABLE_LIMITS)
     round_trip_ms: int = set_by(ROUND_TRIP)
+    cross_zone_pages: str = set_by(CROSS_ZONE_PAGES)
     index_wait_ms: int = set_by(settings.INDEX_WAIT)
     access: AccessOptions = field(default_factory=AccessOptions)
     key_services: KeyServiceOptions = field(default_factory=KeyServiceOptions)
@@ -134,6 +135,9 @@ class Router:
             options.round_trip_ms / 1000,
             USES_STRETCH if options.stretch.catalog else 0,
             self.clock,
+        )
+        self.client.pages.crosses_zones = (
+            options.cross_zone_pages == ON and not options.round_trip_ms
         )
         self.catalog = CatalogClient(self.client)
         self.secret_cipher = SecretCipher(

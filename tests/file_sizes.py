@@ -81,7 +81,7 @@ FILES = Ratchet(
             740, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
-            810, "the attempts, answers and timeouts of a request are one state machine"
+            820, "the attempts, answers and timeouts of a request are one state machine"
         ),
     },
 )

@@ -80,6 +80,7 @@ NOT_OFFERED: Final = frozenset(
         placement_settings.ONE_REPLICA_PER_ZONE,
         placement_settings.PREFERRED_ZONE,
         placement_settings.ROUND_TRIP,
+        placement_settings.CROSS_ZONE_PAGES,
         settings.SCHEDULING,
         tls_settings.CLUSTER_TLS,
         tls_settings.CLUSTER_TLS_MODE,

@@ -78,6 +78,7 @@ from runtime.cluster.routing.group_map import CATALOG_GROUP as CATALOG_GROUP
 from runtime.cluster.routing.group_map import GroupMap
 from runtime.cluster.routing.in_flight import InFlight, is_essential, with_time_left
 from runtime.cluster.routing.leader_search import LeaderSearch
+from runtime.cluster.routing.page_spread import PageSpread
 from runtime.cluster.routing.retries import Retries
 from runtime.cluster.routing.wheel import ATTEMPT_TIMEOUT_S, TICK_S, Wheel
 from runtime.cluster.timeline import Timeline
@@ -131,6 +132,7 @@ class ClusterClient:
         identity: The cluster's identity, as nodes have reported it.
         continuity: Notices that the cluster went back in time, or is another one.
         forwardings: Forwarded links to leaders through other nodes.
+        pages: Spreads large eventual pages over replicas.
         now: The environment's clock.
         call_later: The environment's timers.
         stalls_since: Returns when this process's loop was late (`Wheel.stalls_since`).
@@ -179,6 +181,7 @@ class ClusterClient:
         self._calls = self._in_flight.calls
         self._wheel = Wheel(environment, self._calls, self._overdue, self._due, round_trip_s)
         self._retries = Retries(self._wheel, lambda: self._id)
+        self.pages = PageSpread(environment.now)
         self.stalls_since = self._wheel.stalls_since
         self.forwardings = ForwardedLinks(environment, self.next_id, self._forward, round_trip_s)
         self._search = LeaderSearch(
@@ -292,7 +295,7 @@ class ClusterClient:
             on_answer: Takes the final answer.
             deadline: On the environment's clock; no answer later than a tick after it.
             leader: Whether the leader is to be asked; otherwise the nearest replica that has what this process
-                has seen of the group.
+                has seen of the group, or an idle one for a large page.
             timeline: Takes the attempts, and the waits for those that are not answered at once. A request that has
                 one is a client's, and ends when a node is busy.
         """
@@ -318,6 +321,8 @@ class ClusterClient:
                 and deadline > wheel.first_due_at
                 and type(request) is not ReadFeed  # waits longer than an attempt
             ):
+                if not leader and type(request) is Query:
+                    node = self.pages.place(call, group, node)
                 call.node = node
                 call.attempts = 1
                 call.sent_tick = wheel.tick
@@ -401,6 +406,8 @@ class ClusterClient:
         if call.behind_since is not None and group.leader is not None and group.leader.usable:
             preferred = group.leader
         if preferred is not None and preferred.usable and preferred is not avoid:
+            if type(call.request) is Query and not (call.leader or call.attempts):
+                return self.pages.place(call, group, preferred)
             return preferred
         return group.any_but(avoid)
 
@@ -582,7 +589,9 @@ class ClusterClient:
                     return
                 call.avoid = node
             case Unavailable():
-                if self._retries.is_final(call, message.reason):
+                if not self.pages.is_away(message.id) and self._retries.is_final(
+                    call, message.reason
+                ):
                     self._finish(call, message)
                     return
                 call.avoid = node

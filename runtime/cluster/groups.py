@@ -5,6 +5,8 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from math import inf
 from typing import Final, Protocol, TypeAlias
 
 from msgspec.structs import replace
@@ -98,6 +100,25 @@ class LinkGuard(Protocol):
         """Handle the hello of another cluster at the node's address."""
 
 
+@dataclass(slots=True)
+class PageQueue:
+    """The large pages that a node was asked for (`routing.page_spread`).
+
+    Attributes:
+        sent_at: When each unanswered one was sent, by the id of its attempt; the oldest first.
+        work: The estimated work of those.
+        pace_s: How long an answer has lately taken, for each unit of work that was unanswered at its sending.
+        known_until: Until when that pace counts.
+        failed_until: Until when the node gets no pages for which another is nearer.
+    """
+
+    sent_at: dict[int, float] = field(default_factory=dict)
+    work: int = 0
+    pace_s: float = 0.0
+    known_until: float = -inf
+    failed_until: float = -inf
+
+
 class NodeLink:
     """The client's connection to one node, by address. Receives what arrives on its link.
 
@@ -112,6 +133,7 @@ class NodeLink:
         dialer: Keeps its own link up; None once the client has left the node.
         features: The node's features when its own link was last up (`proto.wire.features`); None before that.
         asked_at: When it was asked who leads, until it answers.
+        pages: Its large pages.
         references: Groups that have a replica here.
         pinned: The node is a seed, and is kept without references.
         received_tick: When a message last arrived from it.
@@ -134,6 +156,7 @@ class NodeLink:
         "is_forwarded",
         "is_held",
         "link",
+        "pages",
         "part_tick",
         "pinned",
         "queued_until_tick",
@@ -164,6 +187,7 @@ class NodeLink:
         self.received_tick = 0
         self.part_tick = -1000
         self.slow_until_tick = self.queued_until_tick = 0
+        self.pages = PageQueue()
         self.references = 0
         self.pinned = False
         self.dialer: Dialer | None = None
@@ -391,6 +415,7 @@ class GroupRoute:
     Attributes:
         position: Highest log index in any answer to this process. Eventual reads see everything up to it.
         lagging: Replicas that were recently behind that position; others are tried first.
+        page_work: The mean work of its recent eventual pages (`routing.page_spread`).
         term: Highest term in which a replica has named a leader.
     """
 
@@ -401,6 +426,7 @@ class GroupRoute:
         "leader",
         "nearest",
         "nodes",
+        "page_work",
         "position",
         "term",
         "turn",
@@ -417,6 +443,7 @@ class GroupRoute:
         self.waiting: list[int] = []  # ids of abandoned attempts whose calls back off, some no more
         self.turn = 0
         self.term = 0
+        self.page_work = 0.0
         self.position = 1  # at least one log entry: 0 would accept a state of any age
         self.lagging: set[NodeLink] = set()
         self.nearest = [n for a, n in zip(addresses, nodes, strict=True) if a.az == az]

@@ -1,7 +1,8 @@
 """Settings that say where a cluster's processes are: on which hosts, and how far apart."""
 
+from runtime.settings.encryption import OFF, ON
 from runtime.settings.flags import whole_number
-from runtime.settings.setting import ADMIN, PROCESSES, STORAGE, Setting, switch
+from runtime.settings.setting import ADMIN, PROCESSES, ROUTER, STORAGE, OneOf, Setting, switch
 
 ROUND_TRIP_MS_MAX = 250
 """The longest round trip under which the longest follower lease (`raft.group.Settings`) is renewed in time."""
@@ -34,6 +35,15 @@ PREFERRED_ZONE = Setting(
     "quickest; set the same on all admins",
     default_text="none: leaders follow load",
     is_in_up=True,
+)
+CROSS_ZONE_PAGES = Setting(
+    flag="--cross-zone-pages",
+    of=(ROUTER,),
+    kind=OneOf(ON, OFF),
+    default=ON,
+    is_in_up=True,
+    help="send large eventually consistent pages to idle replicas in other zones while the nearest is busy; "
+    "never with --round-trip-ms, or for strong tables",
 )
 ROUND_TRIP = Setting(
     flag="--round-trip-ms",

@@ -55,6 +55,7 @@ THRESHOLDS = {
             "router.items",
             "router.routing",
             "runtime.cluster.groups",
+            "runtime.cluster.routing.page_spread",
             "storagenode.replicas.batch_pacing",
             "storagenode.replicas.leading",
             "storagenode.replicas.reads.query_pages",
