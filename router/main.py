@@ -32,8 +32,8 @@ from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.backup_hold import with_backup_hold
 from runtime.process.lifetime import Lifetime
+from runtime.process.limits import memory_limit
 from runtime.process.listening import inherited_socket
-from runtime.process.memory_limits import memory_limit
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, set_scheduling
@@ -226,6 +226,11 @@ def _add_gauges(router: Router, http: HttpServer) -> None:
         "quorate_router_session_reads_waived",
         "Eventual reads that no replica could answer as new as this router had seen.",
         lambda: float(sum(each.waived_reads for each in router.services.clients.values())),
+    )
+    metrics.counter(
+        "quorate_router_cross_zone_pages",
+        "Eventual pages that went to another zone because the nearest replica was busy.",
+        lambda: float(router.client.pages.crossed),
     )
     metrics.gauge(
         "quorate_router_throughput_enforced",

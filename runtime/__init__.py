@@ -7,7 +7,7 @@
 - `history/`: the table of metrics; `tracing/`: OpenTelemetry spans
 - `inspection/`: how every process is asked about itself
 - `streams/`: their names and records; `triggers/`: their table and roles; `encryption/`: key services
-- `clocks/`: the cluster's time; `cpu_pressure.py`: whether a process is short of cores
+- `clocks/`: the cluster's time; `cpu_pressure.py`: how near a process is to the end of its CPU
 - `bulkheads/`: bounded threads and queues for what lies outside the cluster
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
 - `durable.py`: files and folders that survive a power cut

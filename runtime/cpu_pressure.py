@@ -1,7 +1,8 @@
-"""Whether a process is short of cores: it waits for one longer than it runs.
+"""How near a process is to the end of its CPU.
 
-Such a process finds its requests overdue although their leaders are well. So the cluster client then waits longer
-before it asks who leads.
+One that waits for a core longer than it runs finds its requests overdue although their leaders are well. So the
+cluster client then waits longer before it asks who leads (`CpuPressure`). A storage node that uses all that it may
+gives leaderships away (`BusyTime`).
 """
 
 from collections.abc import Callable
@@ -50,3 +51,31 @@ class CpuPressure:
             else:
                 self._is_high = False
         return self._is_high
+
+
+class BusyTime:
+    """Counts the time for which a process would have had to run at its limit to do its work.
+
+    One limit is the single core of its loop. The other is that of its container, which all threads share. The count
+    is proportional to the work, so it also tells how much more would fit. Time spent throttled would not: that is 0
+    until the limit is reached.
+    """
+
+    def __init__(
+        self,
+        loop_seconds: Callable[[], float],
+        process_seconds: Callable[[], float],
+        cores: Callable[[], float],
+    ) -> None:
+        """Create it from the CPU times of the loop and of all threads, and the cores that the process may use."""
+        self._loop_seconds = loop_seconds
+        self._process_seconds = process_seconds
+        self._cores = cores
+        self._loop_s = self._process_s = self._busy_s = 0.0
+
+    def seconds(self) -> float:
+        """Return the count so far."""
+        loop_s, process_s = self._loop_seconds(), self._process_seconds()
+        self._busy_s += max(loop_s - self._loop_s, (process_s - self._process_s) / self._cores())
+        self._loop_s, self._process_s = loop_s, process_s
+        return self._busy_s

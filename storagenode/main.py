@@ -38,6 +38,7 @@ from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey
 from runtime.process.leveldb_binding import MissingBinding, plyvel
 from runtime.process.lifetime import start_again
+from runtime.process.limits import cpu_limit
 from runtime.process.logging_setup import configure_logging
 from runtime.process.network import machine_network
 from runtime.process.platform import Platform, set_scheduling, stop_event
@@ -329,6 +330,7 @@ def _platform(flags: argparse.Namespace) -> Platform:
         wall_clock=time.time,  # noqa: TID251
         cpu_seconds=time.thread_time,
         process_cpu_seconds=time.process_time,
+        cpu_limit=cpu_limit,
         cpu_pressure=CpuPressure(time.monotonic).is_high,  # noqa: TID251
         random_bytes=secrets.token_bytes,
         network=machine_network(),

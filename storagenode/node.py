@@ -144,7 +144,7 @@ class Node:
             collection_size_max: Bytes that an item collection may have in a table with local indexes.
             lagging: What eventual reads see instead of the engine, if anything.
             backlog_max: Feed records that an index may be behind before writes to its table are refused.
-            cpu_seconds: Returns the CPU time that the node's loop has used.
+            cpu_seconds: Returns for how long the node has been busy (`BusyTime`).
             read_threads: Where reads wait for the disk; None for an engine in memory.
             cipher: The node's keys.
             vector_bytes_max: The memory that vector searches may keep.

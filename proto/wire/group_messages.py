@@ -32,7 +32,7 @@ class Standing(msgspec.Struct, array_like=True, tag=70, gc=False, frozen=True):
         whole: Up to this entry the sender can rebuild all partitions from its own disk.
         is_whole: The sender lacks no partition now.
         is_used: It has partitions in the group, or some that are about to come.
-        busy: Share of a core that its node has used lately.
+        busy: Share of its CPU that its node has used lately.
         wants_manifest: The leader's log no longer reaches back to it.
         arrivals: Some of the partitions that wait to be admitted.
     """

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from math import inf
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from prometheus_client import REGISTRY, CollectorRegistry
@@ -78,7 +79,8 @@ class Platform:
         random_bytes: Returns the given number of random bytes.
         cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         process_cpu_seconds: CPU time that all threads have used; likewise.
-        cpu_pressure: Whether the loop's thread is short of cores (`CpuPressure.is_high`); likewise.
+        cpu_limit: The cores that the process may use; infinite where nobody measures it.
+        cpu_pressure: Whether the loop's thread is short of cores (`CpuPressure.is_high`); never, likewise.
         network: Its links to other processes.
         http: Makes its outbound HTTP calls.
         new_http: Returns a further client, for a caller that must not wait behind others.
@@ -111,6 +113,7 @@ class Platform:
     random_bytes: Callable[[int], bytes]
     cpu_seconds: Callable[[], float] = lambda: 0.0
     process_cpu_seconds: Callable[[], float] = lambda: 0.0
+    cpu_limit: Callable[[], float] = lambda: inf
     cpu_pressure: Callable[[], bool] = no_pressure
     network: Network = field(default_factory=TcpNetwork)
     http: HttpClient = field(default_factory=PooledHttpClient)

@@ -13,6 +13,7 @@ from runtime.clocks.cluster_clock import Voter
 from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
 from runtime.cluster.environment import LoopEnvironment
+from runtime.cpu_pressure import BusyTime
 from runtime.encryption.objects import EncryptedStore
 from runtime.process.own_cluster import naming_cluster
 from runtime.process.platform import Platform, with_cluster_clock
@@ -193,7 +194,11 @@ class Core:
             self.options.item_collection_size_max,
             self._lagging,
             self.options.index_backlog_max,
-            self.platform.cpu_seconds,
+            BusyTime(
+                self.platform.cpu_seconds,
+                self.platform.process_cpu_seconds,
+                self.platform.cpu_limit,
+            ).seconds,
             self.disk.open_read_threads(),
             self.keys.cipher,
             vector_bytes_max=self.options.vector_memory_mb << 20,

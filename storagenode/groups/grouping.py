@@ -45,8 +45,8 @@ class Grouping:
     """Decides which group each partition that is led on this node belongs in.
 
     Attributes:
-        cpu_seconds: CPU time that the node's loop has used.
-        busy: Share of a core that it has used lately, in twentieths.
+        cpu_seconds: For how long the node has been busy (`BusyTime`).
+        busy: Share of its CPU that it has used lately, in twentieths.
     """
 
     def __init__(
@@ -64,7 +64,7 @@ class Grouping:
             shared: The node's shared groups that are awake.
             want: Finds, wakes or creates the shared group of these nodes in a slot.
             can_share: Whether the others of these nodes can be reached and take part in shared groups.
-            cpu_seconds: Returns the CPU time that the process has used.
+            cpu_seconds: Returns for how long the node has been busy.
         """
         self.cpu_seconds = cpu_seconds
         self.busy = 0.0

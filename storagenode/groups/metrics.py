@@ -25,5 +25,5 @@ def group_metrics(groups: Groups) -> Iterator[Metric]:
         for group_id, shared in groups.shared.items():
             family.add_metric([str(group_id)], float(read(shared)))
         yield family
-    text = "Share of a core that the node's loop has used lately."
+    text = "Share of its CPU that the node has used lately: of its loop's core, or of its container's limit."
     yield GaugeMetricFamily(f"{_PREFIX}busy_ratio", text, value=groups.grouping.busy)

@@ -2,6 +2,7 @@
 
 A log entry costs about the same whatever is in it, so one group under one leader is cheapest. That holds until the
 leader's node has no CPU left. Only then is a group divided, so that the control plane has a leadership to move.
+A node's CPU is the core of its loop, or its container's limit if it reaches that first.
 """
 
 from collections.abc import Collection, Mapping
@@ -10,11 +11,13 @@ from typing import Final
 from storagenode.groups.generations import ALONE
 
 BUSY: Final = 0.85
-"""Share of a core from which a node counts as full."""
-SPARE: Final = 0.5
-"""Share of a core below which a node can take on a leadership."""
+"""Share of its CPU from which a node counts as full."""
+SPARE: Final = 0.65
+"""Share of its CPU up to which a node can take on a leadership. A follower stores all that its leader does, which
+can take more than half of the leader's CPU. The admin moves a leadership across the gap to `BUSY`.
+"""
 CALM: Final = 0.3
-"""Share of a core below which all three nodes must be for one of them to lead everything."""
+"""Share of their CPU below which all three nodes must be for one of them to lead everything."""
 WARM_UNITS_S: Final = 300.0
 """Units per second below which a partition is never hot."""
 MOVES_MAX: Final = 32
@@ -38,7 +41,7 @@ def divide(
     Args:
         units: Load of each partition of the group.
         others_units: Load of all else that the node leads.
-        busy: Share of a core that each other member uses.
+        busy: Share of its CPU that each other member uses.
         free_slot: A slot without partitions, if there is any.
     """
     total = sum(units.values())

@@ -22,13 +22,13 @@ from admin.control.placing.placement import REST_UNITS_S, LedGroup, Transfer
 from catalog.rows import CATALOG_GROUP
 
 FULL: Final = 0.75
-"""Share of a core from which a node gives leaderships away. It divides a group only when it uses more."""
+"""Share of its CPU from which a node gives leaderships away. It divides a group only when it uses more."""
 LESS_BUSY: Final = 0.2
-"""How much less of a core a node must use than a full one to take its leaderships."""
+"""How much less of its CPU a node must use than a full one to take its leaderships."""
 RELIEF_MIN: Final = 0.05
 """Leaderships stay on a full node unless their moves take this part of its load away."""
 CALM: Final = 0.5
-"""Maximum share of a core that nodes may use together for one of them to take all their leaderships."""
+"""Maximum sum of the shares of their CPU that nodes use, for one of them to take all their leaderships."""
 TRAFFIC_UNITS_S: Final = 50.0
 """Minimum traffic of a group, in units per second, for it to gain from being led beside others."""
 
@@ -41,7 +41,7 @@ def follow_load(
     Args:
         groups: All Raft groups that have a leader.
         may_lead: Node ids of those that may lead; the others give all their leaderships away.
-        busy: Share of a core that each node uses, by node id; of all nodes named in the other two.
+        busy: Share of its CPU that each node uses, by node id; of all nodes named in the other two.
     """
     plan = _Plan(groups, may_lead, busy)
     for node in sorted(plan.led):

@@ -1,4 +1,4 @@
-"""Limits of a process: memory as control groups have it, open files."""
+"""Limits of a process: memory and CPU as control groups have it, open files."""
 
 import os
 import resource
@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from router.main import bodies_budget, bodies_bytes_max
-from runtime.process.memory_limits import memory_limit
+from runtime.process.limits import cpu_limit, memory_limit
 
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 MIB = 1 << 20
@@ -49,6 +49,33 @@ def test_the_memory_of_a_container(tmp_path, files, own, limit):
     if own is not None:
         write(tmp_path / "own", own)
     assert memory_limit(tmp_path / "groups", tmp_path / "own") == limit
+
+
+@pytest.mark.parametrize(
+    ("files", "own", "cores"),
+    [
+        ({}, "", os.cpu_count()),
+        ({"cpu.max": "max 100000\n"}, "0::/\n", os.cpu_count()),
+        ({"cpu.max": "50000 100000\n"}, "0::/\n", 0.5),
+        ({"cpu.max": "900000000 100000\n"}, "0::/\n", os.cpu_count()),
+        ({"a/cpu.max": "25000 100000\n", "a/b/cpu.max": "50000 100000\n"}, "0::/a/b\n", 0.25),
+        (
+            {"cpu/a/cpu.cfs_quota_us": "8000\n", "cpu/a/cpu.cfs_period_us": "20000\n"},
+            "3:cpuset:/b\n2:cpu,cpuacct:/a\n",
+            0.4,
+        ),
+        (
+            {"cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"},
+            "1:cpu:/\n",
+            os.cpu_count(),
+        ),
+    ],
+)
+def test_the_cores_of_a_container(tmp_path, files, own, cores):
+    for name, text in files.items():
+        write(tmp_path / "groups" / name, text)
+    write(tmp_path / "own", own)
+    assert cpu_limit(tmp_path / "groups", tmp_path / "own") == cores
 
 
 def test_bodies_take_a_part_of_it():

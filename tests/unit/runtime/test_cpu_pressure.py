@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from runtime import system
-from runtime.cpu_pressure import SAMPLE_S, CpuPressure
+from runtime.cpu_pressure import SAMPLE_S, BusyTime, CpuPressure
 from tests.unit.cluster_client_harness import World
 
 
@@ -33,6 +33,12 @@ def test_pressure_fades_when_cores_are_free_again():
 
 def test_there_is_no_pressure_where_the_system_does_not_tell():
     assert levels((0.01, 0.1), (-5.01, -500.1)) == [True, False]
+
+
+def test_busy_time_follows_whichever_limit_is_nearer_in_each_interval():
+    loop_s, process_s, cores = iter([0.8, 1.0, 1.2]), iter([1.2, 1.6, 2.0]), iter([4, 0.5, 1])
+    busy = BusyTime(loop_s.__next__, process_s.__next__, cores.__next__)
+    assert [busy.seconds() for _ in range(3)] == pytest.approx([0.8, 1.6, 2.0])
 
 
 def test_the_schedulers_account_is_read_on_linux():

@@ -124,6 +124,7 @@ def test_a_full_node_gives_half_of_its_load_to_a_free_slot():
     units = {**dict.fromkeys(range(8), 500.0), 8: 0.0}
     assert slots.divide(units, 0.0, [0.3, 0.9], 2) == dict.fromkeys(range(4), 2)
     assert slots.divide(units, 0.0, [0.3, 0.9], None) == {}
+    assert slots.divide(units, 0.0, [0.65, 0.9], 2)
     assert slots.divide(units, 0.0, [0.7, 0.9], 2) == {}, "nobody could take it"
     assert slots.divide(units, 3000.0, [0.3, 0.3], 2) == {}, "it has another leadership to give"
     assert slots.divide({1: 10.0, 2: 10.0}, 0.0, [0.1, 0.1], 2) == {}, "it is full of other work"
