@@ -132,7 +132,7 @@ class Containers:
 
     def _used_s(self, node):
         at, used_s, cores = self._used.get(node, (0.0, 0.0, 0.0))
-        return used_s + cores * (node.world.now - at)
+        return used_s + cores * (node.now() - at)
 
     def step(self, cluster, n=0):
         router = cluster.routers[0]
@@ -150,7 +150,7 @@ class Containers:
         for node in cluster.nodes:
             led = zip(self.leading, self.leaders[-1], strict=True)
             share = self.following + sum(cost for cost, name in led if name == node.name)
-            self._used[node] = cluster.world.now, self._used_s(node), CORES * min(share, 1.0)
+            self._used[node] = node.now(), self._used_s(node), CORES * min(share, 1.0)
         item = {name: {"S": str(n % 7)} for name in ("pk", "sk")}
         item |= {"a": {"S": str(n)}, "b": {"S": str(n)}, "text": TEXT}
         put = {"TableName": "things", "Item": item}
