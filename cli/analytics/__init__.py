@@ -5,11 +5,11 @@
     sources.py   where items come from: exports, or the archive through an admin
     spool.py     keeps items on disk, encrypted, since they are read three times
     columns.py   chooses the columns and their types from all items
-    cells.py     turns an item into a row of those columns
+    cells.py     turns items into the cells of those columns
     files.py     writes rows as Parquet, or for a query; the only module that imports pyarrow
     folders.py   names the folders, and keeps unfinished ones from readers
     queries.py   runs a query; the only module that imports DuckDB
-    plans.py     finds in the plan of a query what would give a wrong result
+    plans.py     finds in the plan of a query the columns that it reads, and what would give a wrong result
     printing.py  a result as a table, CSV or JSON
     failures.py  the exception whose text is for the user
 

@@ -5,11 +5,12 @@ text, and anything else becomes JSON. Memory is bounded however many names the i
 """
 
 import json
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Final
+from itertools import chain
+from typing import Any, Final
 
 from datamodel.items.attribute_values import SET_TYPES, AttributeValue
 from datamodel.items.items import Item
@@ -34,8 +35,8 @@ _NUMBERS: Final = frozenset(("N", "NS"))
 _INT64: Final = range(-(2**63), 2**63)
 _INT64_SAFE_DIGITS: Final = 18
 
-Batches = Callable[[], Iterable[Sequence[Item]]]
-"""Yields the same normal items each time it is called."""
+Batches = Callable[[frozenset[str] | None], Iterable[Sequence[Item]]]
+"""Yields the same normal items each time it is called. Given names, only those attributes need usable values."""
 
 
 class Form(Enum):
@@ -83,6 +84,12 @@ class Layout:
     columns: Mapping[str, Column]
     extra: Column | None
 
+    def attributes_of(self, columns: Collection[str]) -> frozenset[str] | None:
+        """Return the attributes from which some columns are made; None if that can be any."""
+        if TYPES_COLUMN in columns or EXTRA_COLUMN in columns:
+            return None
+        return frozenset(name for name, each in self.columns.items() if each.name in columns)
+
 
 class _Seen:
     """What was found at one path in all items so far."""
@@ -102,14 +109,13 @@ class _Seen:
         self.element: _Seen | None = None
         self.fields: dict[str, _Seen] = {}
 
-    def add_number(self, number: str) -> None:
-        whole, _, fraction = number.partition(".")
-        digits = len(whole.lstrip("-0"))
-        if digits > self.whole_digits:
-            self.whole_digits = digits
-        if len(fraction) > self.scale:
-            self.scale = len(fraction)
-        if digits > _INT64_SAFE_DIGITS and int(whole) not in _INT64:
+    def add_numbers(self, numbers: Iterable[str]) -> None:
+        parts = [number.partition(".") for number in set(numbers)]
+        wholes = {whole for whole, _, _ in parts}
+        digits = max([len(whole.lstrip("-0")) for whole in wholes])
+        self.whole_digits = max(self.whole_digits, digits)
+        self.scale = max(self.scale, *[len(fraction) for _, _, fraction in parts])
+        if digits > _INT64_SAFE_DIGITS and any(int(whole) not in _INT64 for whole in wholes):
             self.exceeds_int64 = True
 
     def nested(self) -> Iterator["_Seen"]:
@@ -125,38 +131,43 @@ def _has_numbers(value: AttributeValue) -> bool:
     return kind in _NUMBERS
 
 
+def _by_name(maps: Iterable[Item]) -> dict[str, list[AttributeValue]]:
+    found = defaultdict(list)
+    for members in maps:
+        for name, value in members.items():
+            found[name].append(value)
+    return found
+
+
 class _Survey:
-    """Adds values to what was seen, within `NESTED_MAX`."""
+    """Adds values to what was seen, within `NESTED_MAX`. It takes all that a batch has at one path together."""
 
     def __init__(self) -> None:
         self._nested = 0
 
-    def add(self, seen: _Seen, value: AttributeValue, depth: int) -> None:
-        ((kind, content),) = value.items()
-        if kind == "NULL":
-            return
-        if kind not in seen.kinds:
-            seen.kinds.add(kind)
-            if len(seen.kinds) > 1 or (kind in ("M", "L") and depth > DEPTH_MAX):
-                self._make_json(seen)
-        if kind == "S":
-            return
-        if seen.is_json:
-            pass
-        elif kind == "N":
-            seen.add_number(content)
-        elif kind == "NS":
-            for number in content:
-                seen.add_number(number)
-        elif kind == "M":
-            self._add_map(seen, content, depth)
-        elif kind == "L":
-            self._add_list(seen, content, depth)
+    def add(self, seen: _Seen, values: Sequence[AttributeValue], depth: int) -> None:
+        kinds = set(chain.from_iterable(values)) - {"NULL"}
+        seen.kinds |= kinds
+        if len(seen.kinds) > 1 or (depth > DEPTH_MAX and kinds & {"M", "L"}):
+            self._make_json(seen)
+        if not seen.is_json and kinds & {"N", "NS", "M", "L"}:
+            (kind,) = kinds
+            self._add_contents(seen, kind, [each[kind] for each in values if kind in each], depth)
         if seen.is_json and not seen.has_numbers:
-            seen.has_numbers = _has_numbers(value)
+            seen.has_numbers = any(map(_has_numbers, values))
 
-    def _add_map(self, seen: _Seen, members: Item, depth: int) -> None:
-        for name, member in members.items():
+    def _add_contents(self, seen: _Seen, kind: str, contents: list[Any], depth: int) -> None:
+        if kind == "M":
+            self._add_members(seen, _by_name(contents), depth)
+        elif kind == "L":
+            self._add_elements(seen, list(chain.from_iterable(contents)), depth)
+        else:
+            seen.add_numbers(contents if kind == "N" else chain.from_iterable(contents))
+
+    def _add_members(
+        self, seen: _Seen, members: Mapping[str, Sequence[AttributeValue]], depth: int
+    ) -> None:
+        for name, values in members.items():
             if name not in seen.fields:
                 is_full = len(seen.fields) == FIELDS_MAX or self._nested == NESTED_MAX
                 if is_full or len(name) > NAME_LENGTH_MAX:
@@ -164,17 +175,16 @@ class _Survey:
                     return
                 seen.fields[name] = _Seen()
                 self._nested += 1
-            self.add(seen.fields[name], member, depth + 1)
+            self.add(seen.fields[name], values, depth + 1)
 
-    def _add_list(self, seen: _Seen, members: Sequence[AttributeValue], depth: int) -> None:
+    def _add_elements(self, seen: _Seen, elements: Sequence[AttributeValue], depth: int) -> None:
         if seen.element is None:
             if self._nested == NESTED_MAX:
                 self._make_json(seen)
                 return
             seen.element = _Seen()
             self._nested += 1
-        for member in members:
-            self.add(seen.element, member, depth + 1)
+        self.add(seen.element, elements, depth + 1)
 
     def _make_json(self, seen: _Seen) -> None:
         nested = list(seen.nested())
@@ -190,27 +200,25 @@ def choose_layout(batches: Batches, keys: Mapping[str, str]) -> Layout:
         batches: The items.
         keys: The types of the table's keys by their names, if known. They are columns even without items.
     """
-    names = [*keys, *(name for name in _frequent_names(batches()) if name not in keys)]
+    names = [*keys, *(name for name in _frequent_names(batches(frozenset())) if name not in keys)]
     seen = {name: _Seen() for name in names[:COLUMNS_MAX]}
     for name, kind in keys.items():
         seen[name].kinds.add(kind)
     add, extra = _Survey().add, None
-    for batch in batches():
-        for item in batch:
-            for name, value in item.items():
-                if name in seen:
-                    add(seen[name], value, 1)
-                elif extra is None or not extra.hides_numbers:
-                    extra = Column(
-                        EXTRA_COLUMN, Form.JSON, ("M",), hides_numbers=_has_numbers(value)
-                    )
+    for batch in batches(None):
+        for name, values in _by_name(batch).items():
+            if name in seen:
+                add(seen[name], values, 1)
+            elif extra is None or not extra.hides_numbers:
+                has_numbers = any(map(_has_numbers, values))
+                extra = Column(EXTRA_COLUMN, Form.JSON, ("M",), hides_numbers=has_numbers)
     return Layout(_columns(seen, reserved=(TYPES_COLUMN, EXTRA_COLUMN)), extra)
 
 
 def _frequent_names(batches: Iterable[Sequence[Item]]) -> list[str]:
     counts: Counter[str] = Counter()
     for batch in batches:
-        counts.update(name for item in batch for name in item if len(name) <= NAME_LENGTH_MAX)
+        counts.update([name for item in batch for name in item if len(name) <= NAME_LENGTH_MAX])
         if len(counts) > 2 * NAMES_COUNTED_MAX:
             counts = Counter(dict(counts.most_common(NAMES_COUNTED_MAX)))
     return sorted(counts, key=lambda name: (-counts[name], name))

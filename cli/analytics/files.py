@@ -1,6 +1,6 @@
 """Writes items as columns with pyarrow: into Parquet files, or into a sealed file for a query."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final
@@ -8,7 +8,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from cli.analytics.cells import row_of
+from cli.analytics.cells import Cells, cells_of
 from cli.analytics.columns import EXTRA_COLUMN, TYPES_COLUMN, Column, Form, Layout
 from cli.analytics.spool import SealedFile
 from datamodel.items.items import Item
@@ -19,6 +19,7 @@ ROW_GROUPS_MAX: Final = 32
 """A file ends after so many, because their statistics stay in memory until then."""
 UNFINISHED: Final = ".unfinished"
 """The end of the names of files. Whoever has written all files of a table renames them."""
+_ABSENT: Final = ((), Cells(()))
 
 
 def write_files(
@@ -45,13 +46,19 @@ def write_files(
 class SealedTable:
     """The rows of a table for DuckDB, which reads them anew for each scan, and in its own threads."""
 
-    def __init__(self, batches: Iterable[Sequence[Item]], layout: Layout, file: SealedFile) -> None:
-        """Write the items into the file. Raises `OSError`."""
+    def __init__(
+        self,
+        batches: Iterable[Sequence[Item]],
+        layout: Layout,
+        file: SealedFile,
+        only: Container[str] | None = None,
+    ) -> None:
+        """Write the items into the file. With `only`, other attributes stay null. Raises `OSError`."""
         self._file = file
         self._schema = _schema(layout, pa.json_())
         self._places = []
         options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
-        for rows in _record_batches(batches, layout, self._schema):
+        for rows in _record_batches(batches, layout, self._schema, only):
             with pa.ipc.new_stream(
                 sink := pa.BufferOutputStream(), self._schema, options=options
             ) as writer:
@@ -85,13 +92,42 @@ def _row_groups(batches: Iterable[Sequence[Item]], layout: Layout, schema: Any) 
 
 
 def _record_batches(
-    batches: Iterable[Sequence[Item]], layout: Layout, schema: Any
+    batches: Iterable[Sequence[Item]],
+    layout: Layout,
+    schema: Any,
+    only: Container[str] | None = None,
 ) -> Iterator[Any]:
     # pyarrow builds no JSON inside lists and structs, but takes text for it afterwards.
     row_type = pa.struct(_schema(layout, pa.string()))
     for batch in batches:
-        rows = pa.array([row_of(item, layout) for item in batch], row_type)
+        rows = _array(cells_of(batch, layout, only), row_type)
         yield pa.RecordBatch.from_struct_array(rows.view(pa.struct(schema)))
+
+
+def _array(cells: Cells, stored: Any) -> Any:
+    if pa.types.is_integer(stored) or pa.types.is_decimal(stored):
+        return pa.array(cells.values, pa.string()).cast(stored)
+    if not pa.types.is_nested(stored):
+        return pa.array(cells.values, stored)
+    mask = pa.array([each is None for each in cells.values], pa.bool_())
+    if cells.elements is not None:
+        elements = _array(cells.elements, stored.value_type)
+        offsets = pa.array(cells.offsets, pa.int32())
+        return pa.ListArray.from_arrays(offsets, elements, stored, mask=mask)
+    fields = [_spread(*cells.fields.get(it.name, _ABSENT), len(mask), it.type) for it in stored]
+    return pa.StructArray.from_arrays(fields, type=stored, mask=mask)
+
+
+def _spread(places: Sequence[int], cells: Cells, length: int, stored: Any) -> Any:
+    """Return an array that has the cells at their places, and null elsewhere."""
+    if not places:
+        return pa.nulls(length, stored)
+    if len(places) == length:
+        return _array(cells, stored)
+    indexes: list[int | None] = [None] * length
+    for index, place in enumerate(places):
+        indexes[place] = index
+    return _array(cells, stored).take(pa.array(indexes, pa.int32()))
 
 
 def _schema(layout: Layout, json_type: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Finds in DuckDB's plan of a query what would give a wrong result without an error. Pure.
+"""Finds in DuckDB's plan of a query which columns it reads, and what would give a wrong result. Pure.
 
 Numbers that are text or JSON sort as text, and DuckDB rounds in some casts that it adds by itself. To follow such
 numbers through any query, it is planned on empty stand-ins of its tables. There they alone have the type JSON, so
@@ -6,7 +6,7 @@ DuckDB's own binder marks each expression that carries them. A cast that the use
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from catalog.cluster_backups.wording import some
@@ -27,6 +27,22 @@ _ORDERING_BY_SECOND: Final = re.compile(r"arg_?(min|max).*|(min|max)_by")
 _UNEQUAL: Final = re.compile(r"COMPARE_(LESS|GREATER|BETWEEN|NOT_BETWEEN).*")
 _EXACT: Final = re.compile(r"DECIMAL|U?(TINYINT|SMALLINT|INTEGER|BIGINT|HUGEINT)")
 _WRITTEN_CAST: Final = re.compile(rb"::|(try_)?cast\b", re.IGNORECASE)
+_OPERATORS: Final = frozenset(
+    f"LOGICAL_{name}"
+    for name in (
+        *("PROJECTION", "FILTER", "AGGREGATE_AND_GROUP_BY", "WINDOW", "UNNEST", "SAMPLE"),
+        *("LIMIT", "ORDER_BY", "DISTINCT", "UNION", "EXCEPT", "INTERSECT"),
+        *("COMPARISON_JOIN", "ANY_JOIN", "ASOF_JOIN", "DELIM_JOIN", "CROSS_PRODUCT"),
+        *("MATERIALIZED_CTE", "RECURSIVE_CTE", "CTE_REF", "DELIM_GET", "EXPRESSION_GET"),
+        *("DUMMY_SCAN", "CREATE_VIEW", "CREATE_MACRO"),
+    )
+)
+"""The operators of a plan that read no table by themselves."""
+_ROW_ID_NAME: Final = "rowid"
+_NO_COLUMN: Final = 2**64 - 1
+"""The index that a scan reads if it needs no column, as for `count(*)`."""
+_GENERATORS: Final = ("unnest", "range", "generate_series", "json_each", "json_tree")
+"""The table functions that read only their arguments."""
 _CAST: Final = "as in NAME::DOUBLE, or try_cast(NAME->>'$' AS DECIMAL(38, 10)) for JSON"
 
 
@@ -43,6 +59,25 @@ def _columns(layout: Layout) -> list[Column]:
 def stand_ins(layouts: Mapping[str, Layout], *, marks_all_json: bool) -> Iterator[str]:
     """Yield the statements that make an empty database in which to plan a query of these tables."""
 
+    def is_marked(column: Column) -> bool:
+        return column.hides_numbers or (column.form is Form.JSON and marks_all_json)
+
+    yield from (_table(name, layout, is_marked) for name, layout in layouts.items())
+    for name in _EXTRACTORS if hidden_numbers(layouts) else ():
+        real = f"system.main.{_quoted(name)}(a, b)"
+        marked = "system.main.json_extract(a, b)"
+        yield f"CREATE MACRO {_quoted(name)}(a JSON, b) AS {marked}, (a VARCHAR, b) AS {real}"
+
+
+def unmarked_stand_ins(layouts: Mapping[str, Layout]) -> Iterator[str]:
+    """Yield the statements that make empty tables on which a query binds the columns that it reads."""
+    for name, layout in layouts.items():
+        yield _table(name, layout, lambda column: column.form is Form.JSON)
+        # Only a stand-in has a hidden column of that name. As a plain one, it shows when a query has met it.
+        yield f"ALTER TABLE {_quoted(name)} ADD COLUMN IF NOT EXISTS {_ROW_ID_NAME} BIGINT"
+
+
+def _table(name: str, layout: Layout, is_json: Callable[[Column], bool]) -> str:
     def members(columns: Sequence[Column]) -> str:
         return ", ".join(f"{_quoted(each.name)} {type_of(each)}" for each in columns)
 
@@ -53,21 +88,46 @@ def stand_ins(layouts: Mapping[str, Layout], *, marks_all_json: bool) -> Iterato
             return f"STRUCT({members(list(column.fields.values()))})"
         if column.form is Form.DECIMAL:
             return f"DECIMAL({column.precision}, {column.scale})"
-        if column.hides_numbers or (column.form is Form.JSON and marks_all_json):
-            return "JSON"
-        return _TYPES.get(column.form, "VARCHAR")
+        return "JSON" if is_json(column) else _TYPES.get(column.form, "VARCHAR")
 
-    for name, layout in layouts.items():
-        columns = [*_columns(layout), Column(TYPES_COLUMN, Form.JSON, ())]
-        yield f"CREATE TEMP TABLE {_quoted(name)} ({members(columns)})"
-    for name in _EXTRACTORS if hidden_numbers(layouts) else ():
-        real = f"system.main.{_quoted(name)}(a, b)"
-        marked = "system.main.json_extract(a, b)"
-        yield f"CREATE MACRO {_quoted(name)}(a JSON, b) AS {marked}, (a VARCHAR, b) AS {real}"
+    columns = [*_columns(layout), Column(TYPES_COLUMN, Form.JSON, ())]
+    return f"CREATE TEMP TABLE {_quoted(name)} ({members(columns)})"
 
 
 def _quoted(name: str) -> str:
     return '"{}"'.format(name.replace('"', '""'))
+
+
+def columns_read(plans: Iterable[Any]) -> dict[str, set[str]] | None:
+    """Return the columns that DuckDB has bound on `unmarked_stand_ins`, by their tables.
+
+    None stands for all columns. It is the answer to a plan that is None, or has anything that is not known here.
+    """
+    found: dict[str, set[str]] = {}
+    for plan in plans:
+        if plan is None:
+            return None
+        for node in _nodes(plan):
+            match node:
+                case {
+                    "type": "LOGICAL_GET",
+                    "qname": {"path": [*_, "seq_scan"]},
+                    "function_data": {"catalog": "temp", "table": str(table)},
+                    "names": list(names),
+                    "column_indexes": list(indexes),
+                }:
+                    name_at = dict(enumerate(names))
+                    read = {each.get("index") for each in indexes} - {_NO_COLUMN}
+                    if any(name_at.get(at) in (None, _ROW_ID_NAME) for at in read):
+                        return None
+                    found.setdefault(table, set()).update(name_at[at] for at in read)
+                case {"type": "LOGICAL_GET", "qname": {"path": [*_, name]}} if name in _GENERATORS:
+                    pass
+                case {"type": str(kind)} if kind.startswith("LOGICAL_") and kind not in _OPERATORS:
+                    return None
+                case _:
+                    pass
+    return found
 
 
 def unchecked(hidden: Sequence[str]) -> str:

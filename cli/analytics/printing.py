@@ -18,6 +18,8 @@ WIDTH_MAX: Final = 80
 
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _TOKEN: Final = re.compile(r'"(?:[^"\\]+|\\.)*+"|\s+|-?(?:nan|inf(?:inity)?)', re.IGNORECASE)
+_PLAIN: Final = re.compile(r'(?!-?\.)(?:"(?:[^"\\]++|\\.)*+"|null|[^"\sniNI]++)*+')
+"""A cell in which `_TOKEN` finds nothing but strings, and whose number needs no zero."""
 _FORMULA: Final = re.compile(r"\s*[=+\-@＝＋－＠]|[\t\r\n]")
 """What can make a spreadsheet run a cell as a formula (CWE-1236)."""
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]|\r(?!\n)")
@@ -65,7 +67,13 @@ def _strict_json(cell: str | None) -> str:
             return _printable(text)
         return "" if text.isspace() else f'"{text}"'
 
-    return "null" if cell is None else _TOKEN.sub(token, _with_zero(cell))
+    if cell is None:
+        return "null"
+    return (
+        cell
+        if cell.isprintable() and _PLAIN.fullmatch(cell)
+        else _TOKEN.sub(token, _with_zero(cell))
+    )
 
 
 def _with_zero(cell: str) -> str:

@@ -1,8 +1,8 @@
 """Runs a query with DuckDB, in this process. It can read its tables, and no other file, address or extension."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -90,6 +90,18 @@ class Query:
             ((tree,),) = self._run(f"SELECT json_serialize_sql({_literal(self._text)})")
         return json.loads(tree)
 
+    def columns_read(self, layouts: Mapping[str, Layout]) -> Mapping[str, set[str]] | None:
+        """Return the columns that the query reads of tables with these names; None if it may read all.
+
+        It must come before `add_table`, because stand-ins have the names meanwhile.
+        """
+        with _explained():
+            self._database.begin()
+            found = self._planned(self._database, plans.unmarked_stand_ins(layouts))
+            read = plans.columns_read(found)
+            self._database.rollback()
+        return read
+
     def add_table(self, name: str, rows: object, layout: Layout) -> None:
         """Let the query find a table under a name. Each `__arrow_c_stream__` of `rows` gives all of them."""
         self._layouts[name] = layout
@@ -108,23 +120,26 @@ class Query:
 
     def _plans(self, *, marks_all_json: bool) -> list[Any] | None:
         """Return DuckDB's plans of the statements on empty stand-ins of the tables; None if it shows none."""
-        found = []
+        stand_ins = plans.stand_ins(self._layouts, marks_all_json=marks_all_json)
         with closing(_connect(None)) as database:
-            for statement in plans.stand_ins(self._layouts, marks_all_json=marks_all_json):
-                database.execute(statement)
+            found = list(self._planned(database, stand_ins))
+        return None if None in found else found
+
+    def _planned(self, database: Any, stand_ins: Iterable[str]) -> Iterator[Any]:
+        """Yield the plan of each statement, which runs only when the next is asked for. None ends them early."""
+        for statement in stand_ins:
+            database.execute(statement)
+        with suppress(duckdb.Error, RecursionError):
             for at, statement in enumerate(self._statements, 1):
-                ((plan,),) = database.execute(
-                    "SELECT json_serialize_plan(?)", [statement]
-                ).fetchall()
-                try:
-                    found.append(json.loads(plan))
-                    if found[-1]["error"]:
-                        return None
-                    if at < len(self._statements):
-                        database.execute(statement)
-                except (duckdb.Error, RecursionError):
-                    return None
-        return found
+                asked = database.execute("SELECT json_serialize_plan(?)", [statement])
+                plan = json.loads(asked.fetchall()[0][0])
+                if plan["error"]:
+                    break
+                yield plan
+                if at == len(self._statements):
+                    return
+                database.execute(statement)
+        yield None
 
     def run(self) -> Result:
         """Start the query. The rows of the result raise too."""

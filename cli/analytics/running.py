@@ -10,11 +10,11 @@ from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final, TextIO
+from typing import TYPE_CHECKING, Final, TextIO
 
 from catalog.cluster_backups.wording import some
 from cli.analytics import folders, printing
-from cli.analytics.columns import Layout, choose_layout, places, remarks
+from cli.analytics.columns import Batches, Layout, choose_layout, places, remarks
 from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports, Snapshot, from_archive
 from cli.analytics.spool import SealedFile, Spool
@@ -29,16 +29,19 @@ from cli.base.times import check_zone
 from cli.client.choosing import variables_for_exports
 from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
-from datamodel.items.items import Item
+from datamodel.items.items import Item, decode_item
 from datamodel.plurals import counted
+
+if TYPE_CHECKING:
+    from cli.analytics.queries import Query
 
 INSTALL: Final = "install the extra quorate[sql], or: python -m pip install duckdb pyarrow"
 REMARKS_MAX: Final = 20
 """The remarks on the columns of one table that are printed; about a screen."""
 PROGRESS_ITEMS: Final = 1000
 """The progress is offered after so many items, since reading the clock for each would cost time."""
-YOUNG_OBJECTS_MAX: Final = 100_000
-"""The collector's threshold. At the default, a quarter of the time goes to searching items for cycles."""
+YOUNG_OBJECTS_MAX: Final = 1_000_000
+"""The collector's threshold, above the objects of a batch. Searching those for cycles would take much time."""
 _PASSES: Final = ("searched for names", "searched for types", "written")
 _NEEDED: Final = {"parquet": ("pyarrow",), "sql": ("pyarrow", "duckdb")}
 
@@ -124,8 +127,7 @@ class _Command:
         print(printable(done), file=self._out)
 
     def sql(self) -> None:
-        from cli.analytics.files import SealedTable  # these need the extra
-        from cli.analytics.queries import Query
+        from cli.analytics.queries import Query  # needs the extra
 
         flags = self._flags
         text = sys.stdin.read() if flags.query == "-" else flags.query
@@ -141,13 +143,8 @@ class _Command:
                 " `aws dynamodb list-tables` lists those of a cluster"
             )
         snapshots = self._snapshots(list(dict.fromkeys(tables.values()))) if tables else []
-        for snapshot in snapshots:
-            with closing(Spool[str | None](None)) as spool:
-                self._read(snapshot, spool, None)
-                layout, batches = self._survey(snapshot, spool, None, snapshot.name)
-                rows = SealedTable(batches, layout, file)
-            for name in (name for name, table in tables.items() if table == snapshot.name):
-                query.add_table(name, rows, layout)
+        if snapshots:
+            self._add_tables(query, tables, snapshots, file)
         if len({each.at_ms for each in snapshots}) > 1:
             self.say("the exports are of different moments, so the tables may not fit together")
         result = query.run()
@@ -159,6 +156,30 @@ class _Command:
         self._out.flush()
         if floats := [column.name for column in result.columns if column.has_floats]:
             self.say(f"floating point, and so rounded to about 15 digits: {', '.join(floats)}")
+
+    def _add_tables(
+        self, query: "Query", tables: Mapping[str, str], snapshots: list[Snapshot], file: SealedFile
+    ) -> None:
+        """Give a query its tables. All attributes decide the types, but only those that it reads are converted."""
+        from cli.analytics.files import SealedTable  # needs the extra
+
+        with ExitStack() as spools:
+            layouts, batches = {}, {}
+            for snapshot in snapshots:
+                table, spool = snapshot.name, spools.enter_context(closing(Spool[str | None](None)))
+                self._read(snapshot, spool, None)
+                layouts[table], batches[table] = self._survey(snapshot, spool, None, table)
+            read = query.columns_read({name: layouts[table] for name, table in tables.items()})
+            for table, layout in layouts.items():
+                names = [name for name in tables if tables[name] == table]
+                only = (
+                    None
+                    if read is None
+                    else layout.attributes_of({it for name in names for it in read.get(name, ())})
+                )
+                rows = SealedTable(batches[table](only), layout, file, only)
+                for name in names:
+                    query.add_table(name, rows, layout)
 
     def _snapshots(self, names: Sequence[str]) -> list[Snapshot]:
         """Return the named tables; without names, the only table that the exports have."""
@@ -196,7 +217,7 @@ class _Command:
                 layout, batches = self._survey(snapshot, spool, group, title)
                 self._demand_text(layout, title)
                 split = {"dynamodb.value": group} if group is not None else {}
-                files += write_files(batches, layout, place, about | split)
+                files += write_files(batches(None), layout, place, about | split)
         return files, spool.counts.total()
 
     def _demand_text(self, layout: Layout, title: str) -> None:
@@ -214,7 +235,7 @@ class _Command:
 
     def _survey(
         self, snapshot: Snapshot, spool: Spool[str | None], group: str | None, title: str
-    ) -> tuple[Layout, Iterator[list[Item]]]:
+    ) -> tuple[Layout, Batches]:
         """Choose the columns of a group and say what is odd in them. Returns them, and the items to write."""
         batches = partial(self._batches, spool, group, title, iter(_PASSES))
         layout = choose_layout(batches, snapshot.keys)
@@ -223,21 +244,26 @@ class _Command:
             self.say(f"{title}: {line}")
         if more := sum(1 for _ in lines):
             self.say(f"{title}: and {more} more such columns; the schema shows them")
-        return layout, batches()
+        return layout, batches
 
     def _batches(
-        self, spool: Spool[str | None], group: str | None, title: str, passes: Iterator[str]
+        self,
+        spool: Spool[str | None],
+        group: str | None,
+        title: str,
+        passes: Iterator[str],
+        only: frozenset[str] | None,
     ) -> Iterator[list[Item]]:
         count, done = 0, next(passes)
-        for batch in spool.batches(group):
+        for batch in spool.batches(group, only):
             yield batch
             count += len(batch)
             self._progress.show(f"{title}: {count:,} of {spool.counts[group]:,} items {done}")
         self._progress.clear()
 
     def _read(self, snapshot: Snapshot, spool: Spool[str | None], split_by: str | None) -> None:
-        for count, item in enumerate(self.stack.enter_context(closing(snapshot.items())), 1):
-            spool.add(folders.group_of(item, split_by) if split_by else None, item)
+        for count, body in enumerate(self.stack.enter_context(closing(snapshot.items())), 1):
+            spool.add(folders.group_of(decode_item(body), split_by) if split_by else None, body)
             if len(spool.counts) > folders.GROUPS_MAX:
                 raise AnalysisFailed(
                     f"{split_by} has more than {folders.GROUPS_MAX} values: split by an attribute that names a type"

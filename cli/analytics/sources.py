@@ -20,7 +20,7 @@ from cli.connecting.connection import AdminTarget
 from cli.copying.following.export_loading import choose
 from datamodel.errors import DynamoDBError
 from datamodel.formatting import iso_time_ms
-from datamodel.items.items import Item, decode_item, normalise_item
+from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema
 from runtime.objects.store import NoSuchObject
 
@@ -36,14 +36,14 @@ class Snapshot:
         at_ms: The moment, in Unix milliseconds.
         origin: What it is read from, for messages.
         keys: The types of its keys by their names; empty for an export, which does not tell them.
-        items: Yields each item once, in its normal form, and raises unless it has yielded all.
+        items: Yields the JSON of each item once, in its normal form, and raises unless it has yielded all.
     """
 
     name: str
     at_ms: int
     origin: str
     keys: Mapping[str, str]
-    items: Callable[[], Generator[Item, None, None]]
+    items: Callable[[], Generator[bytes, None, None]]
 
     @property
     def time(self) -> str:
@@ -59,8 +59,8 @@ def from_archive(admin: AdminTarget, names: Sequence[str], at_ms: int) -> list[S
     past = Past(admin)
     moment = past.moment(names, at_ms)
 
-    def items(table: PastTable) -> Generator[Item, None, None]:
-        yield from map(decode_item, past.items(table, moment.at_ms))
+    def items(table: PastTable) -> Generator[bytes, None, None]:
+        yield from past.items(table, moment.at_ms)
 
     return [
         Snapshot(name, moment.at_ms, "the archive", _keys(table.schema), partial(items, table))
@@ -170,13 +170,13 @@ class _Changed:
         return hashlib.blake2s(key, key=self._secret).digest()
 
 
-def _items(store: exports.ExportStore, chain: _Summaries) -> Generator[Item, None, None]:
+def _items(store: exports.ExportStore, chain: _Summaries) -> Generator[bytes, None, None]:
     """Yield the items after a full export and its incremental ones. The latest is read first, and wins."""
     try:
         with closing(_Changed()) as changed:
             for name, summary in reversed(chain.items()):
                 for data, file in _files(store, name, summary):
-                    yield from _items_of_file(data, file, summary, changed)
+                    yield from map(encode_item, _items_of_file(data, file, summary, changed))
     except sqlite3.Error as error:
         raise AnalysisFailed(f"cannot keep the changed keys in a temporary file: {error}") from None
 

@@ -7,15 +7,16 @@ key that exists only in this process.
 import struct
 import tempfile
 import threading
-import zlib
 from collections import Counter
 from collections.abc import Hashable, Iterator
+from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from datamodel.compression import zstd
 from datamodel.items.items import Item
 
 BUFFER_BYTES_MAX: Final = 2 << 20
@@ -59,6 +60,16 @@ class SealedFile:
         return self._cipher.decrypt(place.to_bytes(_NONCE_BYTES), sealed, None)
 
 
+def _decoded(data: bytes, only: AbstractSet[str] | None) -> list[Item]:
+    shape = Any if only is None else list[dict[str, msgspec.Raw]]
+    items: list[dict[str, Any]] = msgspec.json.decode(data, type=shape)
+    if only:
+        for item in items:
+            for name in item.keys() & only:
+                item[name] = msgspec.json.decode(item[name])
+    return items
+
+
 class Spool(Generic[_Group]):
     """Items that are added once and then read many times. Its methods raise `OSError`.
 
@@ -77,28 +88,27 @@ class Spool(Generic[_Group]):
         """Drop the items."""
         self._file.close()
 
-    def add(self, group: _Group, item: Item) -> None:
-        """Add an item to a group."""
-        line = msgspec.json.encode(item)
+    def add(self, group: _Group, line: bytes) -> None:
+        """Add the JSON of an item to a group."""
         self.counts[group] += 1
         self._waiting.setdefault(group, []).append(line)
         self._waiting_bytes += len(line)
         if self._waiting_bytes >= BUFFER_BYTES_MAX:
             self._flush()
 
-    def batches(self, group: _Group) -> Iterator[list[Item]]:
-        """Yield the items of a group, the latest chunk first."""
+    def batches(self, group: _Group, only: AbstractSet[str] | None = None) -> Iterator[list[Item]]:
+        """Yield the items of a group, the latest chunk first. With `only`, other attributes' values stay JSON."""
         self._flush()
         place = self._last.get(group, -1)
         while place >= 0:
             chunk = self._file.read(place)
             (place,) = _LINK.unpack_from(chunk)
-            yield msgspec.json.decode(zlib.decompress(chunk[_LINK.size :]))
+            yield _decoded(zstd.decompress(chunk[_LINK.size :]), only)
 
     def _flush(self) -> None:
         for group, lines in self._waiting.items():
             for at in range(0, len(lines), CHUNK_ITEMS_MAX):
-                items = zlib.compress(b"[%b]" % b",".join(lines[at : at + CHUNK_ITEMS_MAX]), 1)
+                items = zstd.compress(b"[%b]" % b",".join(lines[at : at + CHUNK_ITEMS_MAX]), 1)
                 link = _LINK.pack(self._last.get(group, -1))
                 self._last[group] = self._file.append(link + items)
         self._waiting, self._waiting_bytes = {}, 0

@@ -6,14 +6,24 @@ from contextlib import closing
 import pytest
 
 from cli.analytics import columns, spool
-from cli.analytics.cells import row_of
+from cli.analytics.cells import cells_of
 from cli.analytics.columns import Form, choose_layout, distinct_names, remarks
 from cli.analytics.folders import folder_names
 from tests.integration.cli.analytics.exports import item
+from tests.integration.cli.analytics.parquet import random_items
 
 
 def layout_of(*items, keys=None):
-    return choose_layout(lambda: ([each] for each in items), keys or {})
+    return choose_layout(lambda _: ([each] for each in items), keys or {})
+
+
+def rows_of(items, layout):
+    """Return the cells that are not null, for items without maps and lists as columns."""
+    rows = [{} for _ in items]
+    for name, (places, cells) in cells_of(items, layout).fields.items():
+        for at, value in zip(places, cells.values, strict=True):
+            rows[at] |= {} if value is None else {name: value}
+    return rows
 
 
 def column_of(*values):
@@ -57,9 +67,9 @@ def test_the_last_item_can_change_a_type_and_that_is_said():
 def test_null_is_no_second_type_and_differs_from_an_absent_attribute():
     items = [item("a", n=1), item("b", n={"NULL": True}), item("c")]
     layout = layout_of(*items)
-    assert [row_of(each, layout) for each in items] == [
-        {"pk": "a", "n": 1},
-        {"pk": "b", "n": None, "_types": b'{"n":"NULL"}'},
+    assert rows_of(items, layout) == [
+        {"pk": "a", "n": "1"},
+        {"pk": "b", "_types": b'{"n":"NULL"}'},
         {"pk": "c"},
     ]
 
@@ -67,9 +77,25 @@ def test_null_is_no_second_type_and_differs_from_an_absent_attribute():
 def test_json_has_long_numbers_as_strings_and_says_so():
     numbers = ["0.123456789012345", "0.1234567890123456", "1" + "0" * 15]
     mixed = item("a", x={"L": [{"N": each} for each in numbers]})
-    row = row_of(mixed, layout_of(mixed, item("b", x="text")))
+    (row,) = rows_of([mixed], layout_of(mixed, item("b", x="text")))
     assert json.loads(row["x"]) == [0.123456789012345, *numbers[1:]]
     assert json.loads(row["_types"]) == {"x": {"1": "N", "2": "N"}}
+
+
+def test_types_are_in_the_order_of_each_item():
+    null = {"NULL": True}
+    pairs = [{"a": null, "b": null}, {"b": null, "a": null}]
+    items = [pair | {"l": {"L": [{"M": pair}, null, {"M": pair}]}} for pair in pairs]
+    assert cells_of(items, layout_of(*items)).fields["_types"][1].values == [
+        b'{%b,"l":{"0":{%b},"1":"NULL","2":{%b}}}' % (pair, pair, pair)
+        for pair in (b'"a":"NULL","b":"NULL"', b'"b":"NULL","a":"NULL"')
+    ]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_columns_do_not_depend_on_the_batches(seed):
+    items = random_items(seed, 40)
+    assert choose_layout(lambda _: [items], {}) == layout_of(*items)
 
 
 def test_no_name_stays_that_a_query_could_take_for_another():
@@ -83,7 +109,7 @@ def test_keys_and_frequent_names_get_the_columns_however_many_rare_ones_came_fir
     items = [item(n, **{f"rare{n}": 1}, **({"late": 1} if n > 80 else {})) for n in range(100)]
     layout = layout_of(*items, keys={"sk": "N", "pk": "S"})
     assert list(layout.columns) == ["sk", "pk", "late"]
-    assert row_of(items[0], layout) == {"pk": "0", "_extra": b'{"rare0":1}'}
+    assert rows_of(items[:1], layout) == [{"pk": "0", "_extra": b'{"rare0":1}'}]
 
 
 def test_dictionaries_and_deep_or_wide_maps_become_json(monkeypatch):
@@ -109,7 +135,7 @@ def test_the_spool_gives_each_group_back_in_bounded_batches_and_has_no_name(monk
     monkeypatch.setattr(spool, "CHUNK_ITEMS_MAX", 5)
     with closing(spool.Spool(tmp_path)) as kept:
         for number in range(200):
-            kept.add(number % 3, item(number))
+            kept.add(number % 3, json.dumps(item(number)).encode())
         assert not list(tmp_path.iterdir())
         for group in (0, 1, 2, 0):
             batches = list(kept.batches(group))

@@ -205,12 +205,12 @@ def test_memory_does_not_grow_with_the_table(quorate, tmp_path, monkeypatch):
 
     from cli.analytics import files
 
-    def row_of(*arguments, real=files.row_of):
+    def cells_of(*arguments, real=files.cells_of):
         of_arrow.append(pa.total_allocated_bytes())
         return real(*arguments)
 
     of_arrow = []
-    monkeypatch.setattr(files, "row_of", row_of)
+    monkeypatch.setattr(files, "cells_of", cells_of)
     monkeypatch.setattr(files, "ROW_GROUP_BYTES", 500_000)
     monkeypatch.setattr(spool, "BUFFER_BYTES_MAX", 100_000)
     write_export(tmp_path, [], table="warm")

@@ -1,5 +1,6 @@
 """Exports as a source, and what the commands say before they need the extra."""
 
+import json
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -21,7 +22,7 @@ def read(*places, table="things", say=pytest.fail, environment=None):
         snapshot = Exports([str(each) for each in places], environment or {}, stack, say).snapshot(
             table
         )
-        return snapshot.time, sorted(snapshot.items(), key=str)
+        return snapshot.time, sorted(map(json.loads, snapshot.items()), key=str)
 
 
 @pytest.mark.parametrize("is_ion", [False, True])

@@ -40,7 +40,7 @@ def run(text, items=ITEMS):
     from cli.analytics.files import SealedTable
     from cli.analytics.queries import Query
 
-    layout = choose_layout(lambda: [items], {})
+    layout = choose_layout(lambda _: [items], {})
     with closing(SealedFile(None)) as file, closing(Query(text, None)) as query:
         query.add_table("t", SealedTable([items[:1], items[1:]], layout, file), layout)
         return [row[0] and exact_json(row[0]) for row in query.run().rows]
