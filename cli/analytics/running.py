@@ -1,7 +1,6 @@
 """Runs `quorate parquet` and `quorate sql`. Results go to stdout, and all else to stderr."""
 
 import argparse
-import gc
 import importlib
 import os
 import sys
@@ -19,6 +18,7 @@ from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports, Snapshot, from_archive
 from cli.analytics.spool import SealedFile, Spool
 from cli.backups.past import PastUnreadable
+from cli.base.collecting import collecting_rarely
 from cli.base.consent import demand_consent
 from cli.base.encodings import refuse_escapes
 from cli.base.escaping import printable
@@ -40,8 +40,6 @@ REMARKS_MAX: Final = 20
 """The remarks on the columns of one table that are printed; about a screen."""
 PROGRESS_ITEMS: Final = 1000
 """The progress is offered after so many items, since reading the clock for each would cost time."""
-YOUNG_OBJECTS_MAX: Final = 1_000_000
-"""The collector's threshold, above the objects of a batch. Searching those for cycles would take much time."""
 _PASSES: Final = ("searched for names", "searched for types", "written")
 _NEEDED: Final = {"parquet": ("pyarrow",), "sql": ("pyarrow", "duckdb")}
 
@@ -49,8 +47,7 @@ _NEEDED: Final = {"parquet": ("pyarrow",), "sql": ("pyarrow", "duckdb")}
 def run(flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO) -> int:
     """Do what the flags say; returns the exit code, which is 0 only if all items were read and all was written."""
     command = _Command(flags, environment, out, err)
-    command.stack.callback(gc.set_threshold, *gc.get_threshold())
-    gc.set_threshold(YOUNG_OBJECTS_MAX)
+    command.stack.enter_context(collecting_rarely())
     try:
         with _ended_by_signals(command.temporary), closing(command.temporary), command.stack:
             _check_extra(flags.action)

@@ -10,6 +10,7 @@
     times.py      times as users type them
     signals.py    Ctrl-C and its like
     failures.py   the exceptions and exit codes that end a command
+    collecting.py Python's collector of cycles, while many items are held
 
 Flags and their variables are read by `runtime/settings/flags.py`, as for the processes.
 """

@@ -13,7 +13,7 @@ from cli.base.failures import CommandFailed
 from cli.client.exports import SUMMARY, DataFile, Summary, chain_of, changes_of_lines
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Files, parse
-from cli.seeding.seed import Contents, Items, Note, Step, step_of
+from cli.seeding.seed import Contents, Items, Note, Step, write_of
 from datamodel.errors import DynamoDBError
 from datamodel.files.reading import ObjectReader
 from datamodel.files.records import REMAINDER, Fault, Layout
@@ -120,7 +120,7 @@ def _changes(content: bytes, file: Path, listed: DataFile, summary: Summary) -> 
         for number, change in enumerate(changes, 1):
             item, is_delete = (change.new_image or {}) | change.keys, change.new_image is None
             item = normalise_item(item)[0]
-            yield step_of(f"{file}:{number}", summary.table_name, item, is_delete=is_delete)
+            yield write_of(f"{file}:{number}", summary.table_name, item, is_delete=is_delete)
     except (CommandFailed, DynamoDBError) as error:
         raise SeedError(file, error) from None
 
@@ -132,4 +132,4 @@ def read_records(content: bytes, input_format: str, file: Path, table: str) -> I
             place = f"{file}:{entry.line}" if entry.line else f"{file} [{entry.item_index}]"
             if isinstance(entry, Fault):
                 raise SeedError(place, entry.reason.removesuffix(REMAINDER).rstrip())
-            yield step_of(place, table, entry.item)
+            yield write_of(place, table, entry.item)

@@ -90,11 +90,12 @@ def decode(content: bytes, file: Path) -> str:
     """Decode UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and unify line ends."""
     encoding = json.detect_encoding(content)
     try:
-        return re.sub(r"\r+\n|\r", "\n", content.decode(encoding))
+        text = content.decode(encoding)
     except UnicodeDecodeError as error:
         line = error.object[: error.start].decode(encoding, "replace").count("\n") + 1
         problem = f"the text is not valid {error.encoding.upper()}; save the file as UTF-8"
         raise SeedError(f"{file}:{line}", problem) from error
+    return re.sub(r"\r+\n|\r", "\n", text) if "\r" in text else text
 
 
 def parse(text: str, file: Path) -> list[Document]:

@@ -8,6 +8,9 @@ from functools import cache, partial
 from itertools import islice
 from typing import Any, Final, TextIO
 
+import msgspec
+
+from cli.base.collecting import collecting_rarely
 from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
 from cli.base.messages import tell
@@ -48,7 +51,8 @@ def run_seed(
     ) -> tuple[Seed, _Protections]:
         parameters = parameters_of(flags.parameter, partial(tell, err))
         inputs = Inputs(region, account_id, parameters, "--parameter", environment)
-        seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, exists)
+        with collecting_rarely():
+            seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, exists)
         return seed, _protect(seed, inputs, flags.leave_out)
 
     try:
@@ -319,7 +323,8 @@ def _last_of_each_key(steps: Iterable[Step], keys: Mapping[str, str]) -> list[St
     """Keep only the last write of each key: batches run concurrently, and none may have a key twice."""
     last: dict[tuple[Any, ...], Step] = {}
     for step in steps:
-        item = json.loads(step.body)
+        members = msgspec.json.decode(step.body, type=dict[str, msgspec.Raw])
+        item = {name: msgspec.json.decode(members[name]) for name in keys if name in members}
         for name, kind in keys.items():
             if kind not in item.get(name, ()):
                 found = f"one of type {next(iter(item[name]))}" if name in item else "none"

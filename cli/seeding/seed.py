@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from cli.seeding.errors import SeedError
 from cli.seeding.values import Value
+from datamodel.items.items import Item, encode_item
 
 _NO_SUCH_KEY: Final = ("kms.model.NotFoundException", "kms.model.InvalidArnException")
 """How CreateTable says that KMS does not have a key."""
@@ -29,10 +30,15 @@ class Step(NamedTuple):
     is_delete: bool = False
 
 
-def step_of(place: str, table: str, value: Any, *, is_delete: bool = False) -> Step:
-    """The step that sends a decoded value. Raises `SeedError` if that is no JSON."""
+def write_of(place: str, table: str, item: Item, *, is_delete: bool = False) -> Step:
+    """The step that puts a normal item, or deletes the one with a normal key."""
+    return Step(place, table, encode_item(item), is_delete)
+
+
+def step_of(place: str, table: str, value: Any) -> Step:
+    """The step that sends a decoded request. Raises `SeedError` if that is no JSON."""
     try:
-        return Step(place, table, json.dumps(value, allow_nan=False).encode(), is_delete)
+        return Step(place, table, json.dumps(value, allow_nan=False).encode())
     except (ValueError, RecursionError) as error:
         raise SeedError(place, error) from error
 

@@ -9,7 +9,7 @@ from msgspec import inspect
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Document
 from cli.seeding.items import FoundItem, is_typed, typed_items
-from cli.seeding.seed import Contents, Items, Table, step_of
+from cli.seeding.seed import Contents, Items, Table, step_of, write_of
 from cli.seeding.values import kind_of
 from datamodel.api.requests.tables import CreateTableInput
 
@@ -67,7 +67,7 @@ def read_shapes(
     steps = zip(reader.tables_of_items, typed_items(reader.items), strict=True)
     for table, pairs in groupby(steps, lambda pair: pair[0]):
         name = names[0] if table is None else table
-        writes = [step_of(place, name, item) for _, (place, item) in pairs]
+        writes = [write_of(place, name, item) for _, (place, item) in pairs]
         reader.contents.items.append(
             Items(names, writes, BY_FILE) if table is None else Items((table,), writes)
         )

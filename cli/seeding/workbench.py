@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from cli.seeding.errors import SeedError
 from cli.seeding.items import typed_items
-from cli.seeding.seed import Contents, Items, Table, step_of
+from cli.seeding.seed import Contents, Items, Table, write_of
 from cli.seeding.values import Value
 
 _PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}
@@ -36,7 +36,7 @@ def read_model(model: Value) -> Contents:
             for part in (table, *table["TableFacets"].elements())
             for item in part["TableData"].elements()
         ]
-        steps = [step_of(place, name, item) for place, item in typed_items(found)]
+        steps = [write_of(place, name, item) for place, item in typed_items(found)]
         contents.items.append(Items((name,), steps))
     return contents
 

@@ -1,0 +1,20 @@
+"""Python's collector of cycles, for commands that hold many decoded items."""
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+YOUNG_OBJECTS_MAX: Final = 1_000_000
+"""Above the objects of some megabytes of items. Those have no cycles, and searching them takes much time."""
+
+
+@contextmanager
+def collecting_rarely() -> Iterator[None]:
+    """Raise the collector's threshold meanwhile."""
+    before = gc.get_threshold()
+    gc.set_threshold(YOUNG_OBJECTS_MAX)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
