@@ -51,7 +51,8 @@ def new_secret(
     """Return the secret of a new table; empty, for plain keys, while there is a reason (`why_no_secrets`).
 
     A cluster in memory has no disk to protect. Its tables all get the same secret, so that a Scan has the same
-    order in every run of a user's tests.
+    order in every run of a user's tests. That secret is public, and a restore keeps a secret. So a cluster whose
+    backups outlive it does not count as in memory.
     """
     if why_no_secrets(view):
         return b""

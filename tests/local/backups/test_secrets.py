@@ -11,6 +11,7 @@ from admin.control.backups import loads, restore_jobs, sorting
 from catalog.backups.rows import RestoreRow
 from router.tables import management
 from runtime.archive import formats
+from runtime.objects.memory import MemoryStore
 from storagenode.workers.archive import base_copies
 from tests.local.backups.bucket_jobs import admin_of, kill_jobs, put_all, settle
 from tests.local.backups.operators import operated
@@ -163,6 +164,22 @@ async def test_a_secret_reaches_a_new_cluster_under_a_new_master_key_and_is_neve
         (arn,) = {each["BackupArn"] for each in shown[-1]["BackupSummaries"]}
         shown.append(await new.call("DescribeBackup", BackupArn=arn))
         assert secret.hex() not in json.dumps(shown)
+
+
+@on_loop
+async def test_the_public_secret_of_a_database_in_memory_reaches_no_backup_on_a_disk(tmp_path):
+    async with started() as database:
+        await filled(database, is_plain=False)
+        public = secret_of(database, "items")
+        assert not any(public)
+        assert isinstance(database.archive_store, MemoryStore)
+    async with operated(tmp_path / "store") as in_memory:  # but for its backups
+        await filled(in_memory.database, is_plain=False)
+        await in_memory.done("backup", "nightly")
+    async with operated(tmp_path / "store", "--data-dir", str(tmp_path / "data")) as on_disk:
+        await on_disk.done("restore", "nightly")
+        assert secret_of(on_disk.database, "items") not in (public, b"")
+        await assert_is_whole(on_disk.database, "items")
 
 
 @pytest.mark.parametrize("is_plain", [False, True])
