@@ -19,6 +19,7 @@ Sources: DynamoDB developer guide, "Data types: Number"; size rule and error tex
 """
 
 import re
+from collections.abc import Sequence
 from decimal import Context, Decimal, Inexact, InvalidOperation, Overflow
 
 from datamodel.errors import ValidationError
@@ -62,9 +63,12 @@ def normalise_number(text: str) -> str:
     return _normalise_slowly(text)
 
 
-def is_number(text: str) -> bool:
-    """Whether a text is written as a number, of whatever size and precision."""
-    return _match_number(text) is not None
+def as_floats(texts: Sequence[str]) -> list[float]:
+    """Return numbers of any size and precision as floats. Raises `ValueError` if a text is no number."""
+    # Among these characters, `float` has the grammar of `_match_number`.
+    if "".join(texts).encode().translate(None, b"0123456789+-.eE"):
+        raise ValueError("not a number")
+    return list(map(float, texts))
 
 
 def _normalise_slowly(text: str) -> str:

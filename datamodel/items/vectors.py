@@ -6,15 +6,17 @@ little-endian 32-bit floats. These bytes are stored, so the form may not change.
 Source: texts as measured on the service by the authors of ExtendDB in August 2026.
 """
 
+import math
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal
-from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue, type_of
 from datamodel.items.items import item_size
 from datamodel.items.local_indexes import empty_key, key_value_size
+from datamodel.items.numbers import as_floats
 from datamodel.limits import INLINE_FILTER_SIZE_BYTES_MAX, PARTITION_KEY_SIZE_BYTES_MAX
 
 DistanceFunction: TypeAlias = Literal["COSINE", "DOT_PRODUCT", "EUCLIDEAN"]
@@ -74,6 +76,23 @@ def pack(numbers: Sequence[AttributeValue]) -> bytes | None:
         return struct.pack(f"<{len(numbers)}f", *[float(each["N"]) for each in numbers])
     except (KeyError, OverflowError):
         return None
+
+
+def pack_unchecked(values: Sequence[Any]) -> bytes | None:
+    """Return what a client sent as 32-bit floats; None if a value is no number or out of range.
+
+    A number may be too small or too precise for an item. Each check is one call for the whole list.
+    """
+    try:
+        floats = as_floats([each["N"] for each in values])
+        vector = struct.pack(f"<{len(floats)}f", *floats)
+    except (KeyError, TypeError, ValueError, OverflowError):
+        return None
+    # A value may name other types as null.
+    has_other_types = sum(map(len, values)) > len(values) and any(
+        kind != "N" and content is not None for each in values for kind, content in each.items()
+    )
+    return None if has_other_types or not math.isfinite(sum(floats)) else vector
 
 
 def has_distance(vector: bytes, distance: DistanceFunction) -> bool:

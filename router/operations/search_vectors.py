@@ -5,12 +5,11 @@ kept as ranges of keys, so a split meanwhile neither hides nor repeats an entry.
 fails.
 """
 
-import math
 import struct
 from collections import deque
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from datamodel.api.requests.items import SearchVectorsInput
 from datamodel.errors import ServiceUnavailableError, ValidationError
@@ -27,13 +26,12 @@ from datamodel.items.global_indexes import GlobalIndex, searched_range
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import check_partition_value
 from datamodel.items.local_indexes import key_value_size
-from datamodel.items.numbers import is_number
 from datamodel.items.vectors import (
     METERED_BYTES_MIN,
     DistanceFunction,
     check_vectors,
     has_distance,
-    pack,
+    pack_unchecked,
 )
 from datamodel.limits import TOP_K_MAX
 from proto.wire.answer_sizes import TooLarge
@@ -73,20 +71,13 @@ def handle(request: SearchVectorsInput, call: Call) -> None:
 
 
 def _vector(request: SearchVectorsInput) -> bytes:
-    vector = pack(request.SearchVector) if all(map(_is_coordinate, request.SearchVector)) else None
+    vector = pack_unchecked(request.SearchVector)
     if vector is None:
         raise ValidationError(
             "Search vector contains invalid values. All values in the search vector must be a 32-bit "
             "floating-point number attribute"
         )
     return vector
-
-
-def _is_coordinate(raw: Any) -> bool:
-    """Whether a client's value is a finite number. It may be too small or too precise for an item."""
-    if not isinstance(raw, dict) or [kind for kind in raw if raw[kind] is not None] != ["N"]:
-        return False
-    return isinstance(text := raw["N"], str) and is_number(text) and math.isfinite(float(text))
 
 
 def _wanted(request: SearchVectorsInput) -> Mapping[str, AttributeValue]:

@@ -10,6 +10,7 @@ import pytest
 from cli.client.definitions import creation
 from datamodel.items.key_encoding import index_of_key
 from runtime import system
+from storagenode.replicas.reads.vectors import ranges
 from storagenode.replicas.reads.vectors.numpy_import import import_numpy
 from tests.conformance.transports import GrpcTransport
 from tests.local.database import HERE, STREAM, THERE, Refused, on_loop, started
@@ -167,3 +168,18 @@ def test_no_process_starts_with_numpy_or_dax():
         "assert not {'numpy', 'services.dax.wire'} & {*sys.modules}"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize(("kept_bytes", "reads"), [(0, 4), (ranges.KEPT_BYTES_MAX, 2)])
+@on_loop
+async def test_a_search_reads_an_entry_once_unless_it_has_no_room_to_keep_it(
+    monkeypatch, kept_bytes, reads
+):
+    async with started() as db:
+        await filled(db)
+        assert await found(db) == ["near", "far"]
+        opened, real = [], ranges.open_record
+        monkeypatch.setattr(ranges, "open_record", lambda each: opened.append(each) or real(each))
+        monkeypatch.setattr(ranges, "KEPT_BYTES_MAX", kept_bytes)
+        assert await found(db) == ["near", "far"]
+        assert len(opened) == reads

@@ -6,8 +6,10 @@ are then read from their entries, and measured in 64 bits. So neither quantisati
 and a score does not depend on the other rows.
 """
 
-import heapq
+import math
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
+from itertools import accumulate
 from typing import Any, Final, TypeAlias
 
 import numpy as np
@@ -93,59 +95,67 @@ class Quantiser:
         self, parts: Sequence[Part], query: Floats, count: int, read: ReadVectors
     ) -> list[tuple[float, bytes]]:
         """Return the distance and the key of the `count` nearest rows, nearest first."""
-        low = self._lower_bounds(parts, query)
+        exact = query.astype(np.float64)
+        length = float(_norms(exact))
+        low = self._lower_bounds(parts, exact / length if self._function == "COSINE" else exact)
         # A candidate is an index into all parts together.
-        starts = np.cumsum([0, *(len(rows.keys if at is None else at) for rows, at in parts)])
+        starts = [0, *accumulate(len(rows.keys if at is None else at) for rows, at in parts)]
 
         def measured(candidates: Integers) -> list[tuple[float, bytes]]:
-            numbers = np.searchsorted(starts, candidates, side="right") - 1
             keys = []
-            for number, place in zip(numbers, candidates - starts[numbers], strict=True):
-                rows, at = parts[number]
+            for candidate in candidates.tolist():
+                number = bisect_right(starts, candidate) - 1
+                (rows, at), place = parts[number], candidate - starts[number]
                 keys.append(rows.keys[place if at is None else at[place]])
-            return list(zip(self._distances(read(keys), query).tolist(), keys, strict=True))
+            return list(zip(self._distances(read(keys), exact, length).tolist(), keys, strict=True))
 
-        first = np.argpartition(low, min(count, len(low)) - 1)[:count]
+        first = low.argpartition(min(count, len(low)) - 1)[:count]
         found = sorted(measured(first))
         # A row whose lower bound exceeds the distance of the last one found cannot be among the nearest.
         low[first] = np.inf
-        others = np.flatnonzero(low <= found[-1][0])
-        others = others[np.argsort(low[others], kind="stable")][:MEASURED_MAX]
+        (others,) = (low <= found[-1][0]).nonzero()
+        others = others[low[others].argsort(kind="stable")][:MEASURED_MAX]
         for start in range(0, len(others), MEASURED_AT_ONCE):
             some = others[start : start + MEASURED_AT_ONCE]
             some = some[low[some] <= found[-1][0]]
             if not len(some):
                 break
-            found = heapq.nsmallest(count, found + measured(some))
+            found = sorted(found + measured(some))[:count]
         return found
 
-    def _lower_bounds(self, parts: Sequence[Part], query: Floats) -> Doubles:
-        point = self._points(query)
+    def _lower_bounds(self, parts: Sequence[Part], point: Doubles) -> Doubles:
         is_product = self._function == "DOT_PRODUCT"
         target = point if is_product else point - self._origin
-        length = float(_norms(target))
+        length = math.sqrt(target @ target)
         unit = (target / (length or 1)).astype(np.float32)
         scales, norms, errors = np.concatenate(
-            [rows.measures if at is None else rows.measures[at] for rows, at in parts]
+            [rows.measures if at is None else rows.measures.take(at, 0) for rows, at in parts]
         ).T
         # A block is small enough to stay in the processor's cache between its conversion and its product.
         products = [
-            np.dot(np.asarray(rows.codes if at is None else rows.codes[at], np.float32), unit)
+            np.asarray(rows.codes if at is None else rows.codes.take(at, 0), np.float32).dot(unit)
             for rows, at in parts
         ]
-        # `most` is an upper bound of each product of `scale * code` and the target.
-        rounding = (len(query) + 4) * _ROUNDING
-        most = (np.concatenate(products) * scales + norms * rounding) * length
+        # `most` is an upper bound of each product of `scale * code` and the unit. Arrays are changed in place.
+        most = np.concatenate(products) * scales
+        most += norms * ((len(point) + 4) * _ROUNDING)
         if is_product:
-            return np.asarray(-(most + errors * length + point @ self._origin))
+            return np.asarray((most + errors) * -length - point @ self._origin)
         # By the triangle inequality, a point is at most its error nearer than its approximation.
-        squares = (np.square(norms) + length**2) * (1 - _ROUNDING_OF_DOUBLES) - 2 * most
-        low = np.sqrt(squares.clip(0)) - errors - _ROUNDING_OF_DOUBLES * length
+        low: Doubles = np.square(norms)
+        low += length**2
+        low *= 1 - _ROUNDING_OF_DOUBLES
+        low -= 2 * length * most
+        np.sqrt(np.maximum(low, 0, out=low), out=low)
+        low -= errors
+        low -= _ROUNDING_OF_DOUBLES * length
         if self._function == "COSINE":  # 1 - cos is half the squared distance of two directions
-            low = np.square(low.clip(0)) / 2 - _ROUNDING
-        return np.asarray(low)
+            np.square(np.maximum(low, 0, out=low), out=low)
+            low *= 0.5
+            low -= _ROUNDING
+        return low
 
-    def _distances(self, vectors: Floats, query: Floats) -> Doubles:
+    def _distances(self, vectors: Floats, query: Doubles, length: float) -> Doubles:
         exact = vectors.astype(np.float64)
         if self._function == "EUCLIDEAN":
             return _norms(exact - query)
@@ -153,5 +163,5 @@ class Quantiser:
         if self._function == "DOT_PRODUCT":
             return -products
         # Rounded to 32 bits, a cosine stays within [-1, 1], and is exactly 1 for the same direction.
-        cosines = (products / _norms(exact) / _norms(query)).astype(np.float32)
+        cosines = (products / _norms(exact) / length).astype(np.float32)
         return 1 - cosines.astype(np.float64)

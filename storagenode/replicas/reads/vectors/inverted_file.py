@@ -16,7 +16,9 @@ The code is deterministic, and only one thread may use a file at a time.
 """
 
 from collections.abc import Iterator, Mapping
+from functools import reduce
 from math import isqrt
+from operator import and_
 from typing import Final
 
 import numpy as np
@@ -141,9 +143,8 @@ class InvertedFile:
         for number, block in enumerate(self._in_search_order(query)):
             rows, places = block.rows, None
             if tags:
-                places = np.flatnonzero(
-                    (rows.tags[:, list(tags)] == list(tags.values())).all(axis=1)
-                )
+                passes = reduce(and_, [rows.tags[:, column] == tag for column, tag in tags.items()])
+                (places,) = passes.nonzero()
             if size := len(rows.keys if places is None else places):
                 parts.append((rows, places))
                 compared += size
@@ -157,6 +158,8 @@ class InvertedFile:
     def _in_search_order(self, query: Floats) -> Iterator[Block]:
         """Yield the unsorted blocks, and then the lists, from the nearest centroid to the farthest."""
         yield from self._unsorted
+        if not self._lists:
+            return
         point = self._points(query[None])
         is_product = self._spec.distance == "DOT_PRODUCT"
         nearness = (

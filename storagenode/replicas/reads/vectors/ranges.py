@@ -9,7 +9,7 @@ import numpy as np
 
 from datamodel.expressions import parse_projection
 from datamodel.items.attribute_values import AttributeValue, binary
-from datamodel.items.items import decode_item, encode_item
+from datamodel.items.items import Item, decode_item, encode_item
 from datamodel.items.stored_items import open_record
 from datamodel.items.vectors import VectorSpec
 from proto.wire.messages import Query
@@ -22,6 +22,8 @@ STEP_ENTRIES: Final = 500
 """The most entries that one step of loading reads. Searches of other ranges wait for a step, so it is short."""
 STEP_BYTES: Final = 2 << 20
 """The bytes at which a step of loading ends early, so that large entries do not make it long."""
+KEPT_BYTES_MAX: Final = 2 << 20
+"""The most bytes of candidates' entries that a search keeps. Others are read again if they are in its answer."""
 
 
 class VectorRange:
@@ -91,19 +93,16 @@ class VectorRange:
             for column, (name, _) in enumerate(spec.filters)
             if name in wanted
         }
-
-        def read(keys: list[bytes]) -> Floats:
-            return _matrix([binary(_entry(view, key)[spec.attribute]) for key in keys])
-
+        candidates = _Candidates(view, spec.attribute)
         found, compared = self.file.search(
-            np.frombuffer(query.nearest.vector, "<f4"), query.limit, tags, read
+            np.frombuffer(query.nearest.vector, "<f4"), query.limit, tags, candidates.vectors
         )
         projection = (
             None if query.projection is None else parse_projection(query.projection, query.names)
         )
         matches, size = [], 0
         for distance, key in found:
-            entry = _entry(view, key)
+            entry = candidates.entry(key)
             vector = entry.pop(spec.attribute)
             if projection is not None and spec.attribute in projection.top_level_attributes:
                 entry[spec.attribute] = {"L": _numbers(binary(vector))}
@@ -113,10 +112,26 @@ class VectorRange:
         return matches, compared
 
 
-def _entry(view: View, key: bytes) -> dict[str, AttributeValue]:
-    record = view.get(key)
-    assert record is not None, "every change of the range is noted"
-    return decode_item(open_record(record))
+class _Candidates:
+    """The entries that one search reads. It keeps the first ones, which are the likeliest to be in the answer."""
+
+    def __init__(self, view: View, attribute: str) -> None:
+        self._view, self._attribute = view, attribute
+        self._kept: dict[bytes, Item] = {}
+        self._read_bytes = 0
+
+    def vectors(self, keys: list[bytes]) -> Floats:
+        return _matrix([binary(self.entry(key)[self._attribute]) for key in keys])
+
+    def entry(self, key: bytes) -> Item:
+        if (entry := self._kept.get(key)) is None:
+            record = self._view.get(key)
+            assert record is not None, "every change of the range is noted"
+            entry = decode_item(open_record(record))
+            self._read_bytes += len(record)
+            if self._read_bytes <= KEPT_BYTES_MAX:
+                self._kept[key] = entry
+        return entry
 
 
 def _matrix(vectors: list[bytes]) -> Floats:
