@@ -17,6 +17,7 @@ from tests.support.programs import Program, listing, run_in_turn
 
 _SUMMARIES = {
     "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
+    "features": "CPU for an item in each feature, beside a peer or floor and an earlier commit",
     "compare": "the main operations beside other systems, and the cost of replication",
     "before": "CPU per request as a ratio to an earlier commit",
     "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",

@@ -5,6 +5,7 @@ Unlike the clients of `tests.bench.overload`, it leaves out no arrival and never
 
 import math
 import select
+import socket
 import ssl
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -37,12 +38,13 @@ class Pool:
     """
 
     def __init__(
-        self, sockets: Iterable[ssl.SSLSocket], answer_in: Callable[[bytes], bytes | None]
+        self, sockets: Iterable[socket.socket], answer_in: Callable[[bytearray], bytes | None]
     ) -> None:
         self._sockets = {each.fileno(): each for each in sockets}
         self._answer_in = answer_in
         self._free = list(self._sockets)
-        self._received: dict[int, bytes] = {}
+        self._received = {number: bytearray() for number in self._sockets}
+        self._buffer = memoryview(bytearray(1 << 20))
         self._poll = select.epoll()
         for each in self._sockets.values():
             each.setblocking(False)
@@ -53,8 +55,12 @@ class Pool:
 
     def begin(self, request: bytes) -> int:
         number = self._free.pop()
-        written = self._sockets[number].write(request)
-        assert written == len(request)
+        unsent = memoryview(request)
+        while unsent:
+            try:
+                unsent = unsent[self._sockets[number].send(unsent) :]
+            except (BlockingIOError, ssl.SSLWantWriteError):
+                select.select((), [number], ())
         return number
 
     def flush(self) -> None:
@@ -63,16 +69,16 @@ class Pool:
     def receive(self) -> Iterable[tuple[int, bytes]]:
         for number, _ in self._poll.poll(0):
             try:
-                part = self._sockets[number].read(1 << 14)  # the largest record of TLS
+                count = self._sockets[number].recv_into(self._buffer)
             except ssl.SSLWantReadError:
                 continue
-            assert part, "the server has closed a connection"
-            received = self._received.pop(number, b"") + part
-            if (answer := self._answer_in(received)) is None:
-                self._received[number] = received
-            else:
+            assert count, "the server has closed a connection"
+            received = self._received[number]
+            received += self._buffer[:count]
+            if (answer := self._answer_in(received)) is not None:
+                self._received[number] = bytearray()
                 self._free.append(number)
-                yield number, answer
+                yield number, bytes(answer)
 
     def close(self) -> None:
         self._poll.close()

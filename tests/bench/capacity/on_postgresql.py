@@ -40,7 +40,7 @@ ssl_key_file = '../server.key'
 ssl_ca_file = '../trusted.crt'
 synchronous_standby_names = 'ANY 1 (*)'
 """
-_CONSUMER_SETTINGS = """
+CONSUMER_SETTINGS = """
 wal_level = logical
 archive_mode = on
 archive_command = 'cp %p ../archive/%f'
@@ -59,31 +59,31 @@ _STATEMENTS = {
 _SSL_REQUEST, _PROTOCOL_3 = (80877103).to_bytes(4), (3 << 16).to_bytes(4)
 
 
-def _message(kind: bytes, body: bytes = b"") -> bytes:
+def message(kind: bytes, body: bytes = b"") -> bytes:
     return kind + (len(body) + 4).to_bytes(4) + body
 
 
-_SYNC, _READY = _message(b"S"), _message(b"Z", b"I")
-_ONE_ROW_DONE = tuple(_message(b"C", tag) + _READY for tag in (b"SELECT 1\0", b"INSERT 0 1\0"))
+SYNC, READY = message(b"S"), message(b"Z", b"I")
+_ONE_ROW_DONE = tuple(message(b"C", tag) + READY for tag in (b"SELECT 1\0", b"INSERT 0 1\0"))
 
 
-def _execution(statement: bytes, *values: str) -> bytes:
+def execution(statement: bytes, *values: str) -> bytes:
     """Return Bind, Execute and Sync, with parameters and results as text."""
     parameters = b"".join(len(value).to_bytes(4) + value.encode() for value in values)
     bind = b"\0%b\0\0\0%b%b\0\0" % (statement, len(values).to_bytes(2), parameters)
-    return _message(b"B", bind) + _message(b"E", bytes(5)) + _SYNC
+    return message(b"B", bind) + message(b"E", bytes(5)) + SYNC
 
 
 def _answer_in(received: bytes) -> bytes | None:
     if received.endswith(_ONE_ROW_DONE):
         return received
-    return b"" if received.endswith(_READY) else None
+    return b"" if received.endswith(READY) else None
 
 
-def _ask(connection: ssl.SSLSocket, request: bytes) -> None:
+def ask(connection: ssl.SSLSocket, request: bytes) -> None:
     connection.sendall(request)
     received = b""
-    while not received.endswith(_READY):
+    while not received.endswith(READY):
         if not (part := connection.recv(1 << 14)):
             connection.close()
             raise ConnectionRefusedError(received)
@@ -99,13 +99,11 @@ def _with_children(pid: int) -> list[int]:
     return found
 
 
-class PostgreSQL(System):
-    """A primary and two standbys. The consumers are two B-trees, a logical slot, and an archive of WAL."""
+class Servers:
+    """A running primary and its two standbys, with `settings` beside the usual ones."""
 
-    name = "PostgreSQL"
-
-    def __init__(self, stack: ExitStack, directory: Path, has_consumers: bool) -> None:
-        self._directory, self._has_consumers = directory, has_consumers
+    def __init__(self, stack: ExitStack, directory: Path, settings: str) -> None:
+        self._directory = directory
         self._ports = free_ports(3)
         self._popen = {"cwd": directory, "env": {"PATH": os.defpath, "TZ": "UTC"}, "text": True}
         create_certificates(directory)
@@ -115,8 +113,7 @@ class PostgreSQL(System):
         print(self._run("postgres", "--version"))
         self._run("initdb", "--no-sync", "--no-locale", "--auth=reject", "-U", SERVER, "data0")
         (directory / "data0/pg_hba.conf").write_text(_ACCESS)
-        settings = _SETTINGS + (_CONSUMER_SETTINGS if has_consumers else "")
-        (directory / "data0/postgresql.conf").write_text(settings)
+        (directory / "data0/postgresql.conf").write_text(_SETTINGS + settings)
         self._servers = [self._start(stack, 0)]
         for number in (1, 2):
             self._run(
@@ -129,10 +126,6 @@ class PostgreSQL(System):
                 self._address(0),
             )
             self._servers.append(self._start(stack, number))
-        self._sql(_TABLE)
-        if has_consumers:
-            self._sql("CREATE INDEX ON items (a); CREATE INDEX ON items (b)")
-            self._sql("SELECT pg_create_logical_replication_slot('stream', 'test_decoding')")
 
     def _leave_root(self) -> None:
         """Give the directory to the user nobody, who then runs the programs: PostgreSQL does not run as root."""
@@ -170,32 +163,50 @@ class PostgreSQL(System):
         wait_until(is_ready, 120, "PostgreSQL ready")
         return server.pid
 
-    def _log_in(self, tls: ssl.SSLContext) -> ssl.SSLSocket:
+    def _log_in(self, tls: ssl.SSLContext, user: str) -> ssl.SSLSocket:
         plain = connected(self._ports[0])
-        plain.sendall(_message(b"", _SSL_REQUEST))
+        plain.sendall(message(b"", _SSL_REQUEST))
         assert plain.recv(1) == b"S"
         connection = tls.wrap_socket(plain, server_hostname="127.0.0.1")
-        _ask(
+        ask(
             connection,
-            _message(b"", _PROTOCOL_3 + f"user\0{USER}\0database\0postgres\0\0".encode()),
+            message(b"", _PROTOCOL_3 + f"user\0{user}\0database\0postgres\0\0".encode()),
         )
-        parses = (_message(b"P", b"%b\0%b\0\0\0" % each) for each in _STATEMENTS.items())
-        _ask(connection, b"".join(parses) + _SYNC)
         return connection
-
-    def connect(self, in_flight: int) -> Client:
-        tls = context_of(self._directory, USER)
-        return Pool((self._log_in(tls) for _ in range(in_flight)), _answer_in)
-
-    def put(self, item: Item) -> bytes:
-        return _execution(b"put", item.pk, str(item.sk), item.token, item.token, item.filler)
-
-    def get(self, item: Item) -> bytes:
-        return _execution(b"get", item.pk, str(item.sk))
 
     def roles(self) -> dict[str, list[int]]:
         primary, first, second = map(_with_children, self._servers)
         return {"leader": primary, "followers": first + second}
+
+
+class PostgreSQL(Servers, System):
+    """The servers with one table. The consumers are two B-trees, a logical slot, and an archive of WAL."""
+
+    name = "PostgreSQL"
+
+    def __init__(self, stack: ExitStack, directory: Path, has_consumers: bool) -> None:
+        super().__init__(stack, directory, CONSUMER_SETTINGS if has_consumers else "")
+        self._has_consumers = has_consumers
+        self._sql(_TABLE)
+        if has_consumers:
+            self._sql("CREATE INDEX ON items (a); CREATE INDEX ON items (b)")
+            self._sql("SELECT pg_create_logical_replication_slot('stream', 'test_decoding')")
+
+    def _prepared(self, tls: ssl.SSLContext) -> ssl.SSLSocket:
+        connection = self._log_in(tls, USER)
+        parses = (message(b"P", b"%b\0%b\0\0\0" % each) for each in _STATEMENTS.items())
+        ask(connection, b"".join(parses) + SYNC)
+        return connection
+
+    def connect(self, in_flight: int) -> Client:
+        tls = context_of(self._directory, USER)
+        return Pool((self._prepared(tls) for _ in range(in_flight)), _answer_in)
+
+    def put(self, item: Item) -> bytes:
+        return execution(b"put", item.pk, str(item.sk), item.token, item.token, item.filler)
+
+    def get(self, item: Item) -> bytes:
+        return execution(b"get", item.pk, str(item.sk))
 
     def followers(self) -> list[int]:
         return [int(self._sql("SELECT pid FROM pg_stat_wal_receiver", number)) for number in (1, 2)]
@@ -205,7 +216,10 @@ class PostgreSQL(System):
         assert [self._sql(syncs, number) for number in range(3)] == ["on|on"] * 3
         standbys = "SELECT sync_state, ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)"
         assert self._sql(standbys).split() == ["quorum|t"] * 2
-        with suppress(ConnectionRefusedError), self._log_in(context_of(self._directory, STRANGER)):
+        with (
+            suppress(ConnectionRefusedError),
+            self._prepared(context_of(self._directory, STRANGER)),
+        ):
             raise AssertionError("a stranger was served")
         if self._has_consumers:
             assert "filler" in self._sql(

@@ -1,0 +1,121 @@
+"""The work of rows that are requests. Each function runs on every `Store`."""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import chain, cycle, islice
+from typing import Any
+
+from tests.bench.features.items import Has, Table, View
+from tests.bench.features.store import IN_FLIGHT, Run, in_groups
+
+
+def _repeated(
+    run: Run, requests: list[Any], items: int, check: Callable[[list[Any]], None]
+) -> Iterator[None]:
+    """Send requests that read so many items, as often in each turn as its amount needs."""
+    times = max(1, round(run.amount / items))
+    # A slot of PostgreSQL has one reader at a time.
+    in_flight = min(IN_FLIGHT, len(requests))
+    checked = run.store.ask(requests, IN_FLIGHT)
+    check(checked)
+    yield
+    for _ in range(run.turns):
+        with run.meter.turn(times * items):
+            answers = run.store.ask(requests * times, in_flight)
+        for each in in_groups(answers, len(requests)):
+            if each != checked:  # decoding costs the client more than the turn costs the servers
+                check(each)
+        yield
+
+
+def _check(
+    run: Run, table: Table, view: View, numbers: Sequence[int], answers: Sequence[Any]
+) -> None:
+    if view is View.COUNT:
+        assert sum(map(run.store.count_in, answers)) == len(numbers), "a count is wrong"
+    else:
+        run.store.check(table, chain(*map(run.store.items_in, answers)), numbers, view)
+
+
+def _in_groups(
+    run: Run, table: Table, groups: list[Sequence[int]], request: Callable, view: View = View.WHOLE
+) -> Iterator[None]:
+    """Read each group of items with one request."""
+    groups = list(islice(cycle(groups), min(math.ceil(run.amount / len(groups[0])), 200)))
+
+    def check(answers: list[Any]) -> None:
+        for numbers, answer in zip(groups, answers, strict=True):
+            _check(run, table, view, numbers, [answer])
+
+    return _repeated(run, list(map(request, groups)), sum(map(len, groups)), check)
+
+
+def read(operation: str, group: int, run: Run) -> Iterator[None]:
+    """Read items by their keys, so many in a request."""
+    table = run.store.table(run.items, run.count)
+    groups = in_groups(table.shuffled, min(group, max(2, 800_000 // run.items.size)))
+    yield from _in_groups(run, table, groups, partial(getattr(run.store, operation), table))
+
+
+def query(limit: int, view: View, run: Run) -> Iterator[None]:
+    """Read the first items of each collection, or all of one that has fewer."""
+    table = run.store.table(run.items, run.count)
+    groups = [each[:limit] for each in in_groups(range(table.count), run.items.collection)]
+    yield from _in_groups(run, table, groups, lambda each: run.store.query(table, each, view), view)
+
+
+def query_index(run: Run) -> Iterator[None]:
+    table = run.store.table(run.items, run.count, Has.INDEXES, use="written")
+    groups = in_groups(table.shuffled, 1)
+    yield from _in_groups(run, table, groups, lambda each: run.store.by_index(table, *each))
+
+
+def scan(view: View, run: Run) -> Iterator[None]:
+    table = run.store.table(run.items, run.count)
+    check = partial(_check, run, table, view, range(table.count))
+    yield from _repeated(run, run.store.scan(table, view), table.count, check)
+
+
+def changes(run: Run) -> Iterator[None]:
+    table = run.store.table(run.items, run.count, Has.STREAM)
+    check = partial(_check, run, table, View.WHOLE, range(table.count))
+    yield from _repeated(run, run.store.changes(table), table.count, check)
+
+
+def write(
+    operation: str, group: int, run: Run, has: Has = Has.NOTHING, in_flight: int = IN_FLIGHT
+) -> Iterator[None]:
+    """Write items, so many in a request. The CPU counts until nothing is left to do, and then all are read."""
+    store, is_deletion = run.store, operation == "delete"
+    if is_deletion:
+        table = store.new_table(run.items, run.amount * (run.turns + 1), has)
+    else:
+        table = store.table(run.items, max(run.count, run.amount), has, use="written")
+    group = min(group, max(2, 400_000 // run.items.size))
+
+    def prepared(amount: int) -> tuple[list[int], list[Any]]:
+        numbers = table.advance(amount)
+        if is_deletion:
+            table.versions.update(dict.fromkeys(numbers))
+        return numbers, [
+            getattr(store, operation)(table, each) for each in in_groups(numbers, group)
+        ]
+
+    # The first transaction with a token creates a table, and PostgreSQL plans a statement anew five times.
+    numbers, requests = prepared(max(1, run.amount // 2))
+    store.ask(requests, in_flight)
+    store.plain.catch_up(table, has, numbers)
+    yield
+    for turn in range(run.turns):
+        numbers, requests = prepared(run.amount)
+        run.meter.begin(run.amount)
+        store.ask(requests, in_flight)
+        if turn < run.turns - 1:
+            yield
+    store.plain.catch_up(table, has, numbers)
+    run.meter.settle()
+    run.meter.end()
+    yield
+    for index in ("", "by_a", "by_b") if Has.INDEXES in has else ("",):
+        store.check_table(table, index)
