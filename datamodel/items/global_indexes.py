@@ -177,15 +177,31 @@ def index_entry_key(
         item_key: Its keyspace key.
         secret: That of the table's key schema.
     """
+    prefix = entry_prefix(table_id, number, partition_keys, sort_keys, item, secret)
+    return None if prefix is None else prefix + entry_suffix(number, item_key, secret)
+
+
+def entry_prefix(
+    table_id: int,
+    number: int,
+    partition_keys: Sequence[KeyAttribute],
+    sort_keys: Sequence[KeyAttribute],
+    item: Mapping[str, AttributeValue],
+    secret: bytes,
+) -> bytes | None:
+    """Return the part of `index_entry_key` that the index's key attributes decide, or None as that does."""
     partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
     sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
     if partition is None or sort is None:
         return None
+    return _prefix(table_id, number, secret, partition) + sort
+
+
+def entry_suffix(number: int, item_key: bytes, secret: bytes) -> bytes:
+    """Return the rest of `index_entry_key`. No change of the item changes it."""
     if secret:
-        own = keyed_digest(secret, number, b"\0\0" + item_key[KEYSPACE_SIZE:])
-    else:
-        own = item_key[KEYSPACE_SIZE + HASH_SIZE :]
-    return b"".join((_prefix(table_id, number, secret, partition), sort, own))
+        return keyed_digest(secret, number, b"\0\0" + item_key[KEYSPACE_SIZE:])
+    return item_key[KEYSPACE_SIZE + HASH_SIZE :]
 
 
 def _prefix(table_id: int, number: int, secret: bytes, partition: bytes) -> bytes:

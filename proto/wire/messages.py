@@ -239,6 +239,10 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     With CAUSE_REGION there is a version for each action, which is done if that is newer than the item's. Such
     a write has no request id either. An expiry in a global table has a version too. The round of a replica's copy
     has one for each action, which is done in any case.
+
+    With an index's batch, `growth` is the change in the count and bytes of the partition's entries, if the source
+    knows what they replace. The leader then need not read them. `is_repair`: the index has differed from its table,
+    so earlier `growth` may have been wrong, and it recounts. Release 1.0.0rc1 ignores both, and reads.
     """
 
     id: int
@@ -254,6 +258,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     versions: list[region_messages.Version] | None = None
     is_repeated: bool = False
     others: "list[Write] | None" = None
+    growth: tuple[int, int] | None = None
+    is_repair: bool = False
 
 
 class Query(msgspec.Struct, array_like=True, tag=13, gc=False):

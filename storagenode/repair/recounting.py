@@ -1,4 +1,4 @@
-"""Makes the counters of partitions exact again that a split has estimated (`ReplicaState.is_estimated`).
+"""Makes counters exact again after a split's estimate, or the repair of an index (`ReplicaState.is_estimated`).
 
 The leader counts a snapshot of the engine, taken while nothing is in flight. Writes since then change the true
 figures and the estimated ones alike, so one later entry adds the difference. A new leader begins again.

@@ -89,7 +89,7 @@ class Replica:
         item_count: Items in the partition.
         size_bytes: Their size by DynamoDB's rule.
         index_sizes: Count and bytes of the entries of each local index in turn.
-        is_estimated: Whether these three rest on a split's estimate.
+        is_estimated: Whether these three may be wrong until a recount.
         is_copy, written_us: See `ReplicaState`.
         feed: State of the change feed.
         feed_position: Position of its newest record.

@@ -66,7 +66,7 @@ class Draft:
         timestamp: The entry's time in microseconds. It may rise until the entry is finished.
         budget: Bytes that the entry may still take.
         has_parts: Whether parts are called for it.
-        is_recounted: Whether it corrects the counters.
+        is_recounted: Whether it corrects the counters, or asks for that.
         outcomes: See `Entry`, also for the counters, `version`, `scrub`, `feed`, `transactions`, `split`,
             `wants_checkpoint`, `is_estimated` and `scrub_piece`.
             An entry with a split takes no writes.

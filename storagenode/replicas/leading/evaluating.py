@@ -9,10 +9,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from datamodel.items.items import check_body
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, LocalIndexRule
-from proto.wire.messages import CHECK, DELETE, Action, ActionResult, Reason, Write
+from proto.wire.messages import CHECK, DELETE, PUT, Action, ActionResult, Reason, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
 from storagenode.replicas import write_kinds
@@ -40,6 +41,7 @@ from storagenode.replicas.leading.pending_writes import (
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
+from storagenode.replicas.log_entries import ItemMutation
 from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import Remembered, TransactionChange
 
@@ -330,7 +332,25 @@ class Evaluator:
         if (stands.upto, stands.upto_key) != (batch.after, batch.after_key):
             self.depends_on = number
             return Misplaced(batch.source)
+        # A count needs the old entries: wrong growth would spoil a recount, and a cold read must not block.
+        is_counted = self._draft.is_estimated or self._splitting.tally is not None
+        if request.growth is not None and not is_counted:
+            return _unread_entries(request.actions, request.growth)
         return evaluate(request.actions, self.stored) if request.actions else Effect()
+
+
+def _unread_entries(actions: Sequence[Action], growth: tuple[int, int]) -> Effect:
+    """Return the effect of an index's batch. Only the counters rest on the source's word, never the entries."""
+    mutations: list[ItemMutation] = []
+    for action in actions:
+        if action.kind == PUT:
+            # What is logged is stored on every replica, where no reader could get past it.
+            assert action.size >= 0
+            check_body(action.body)
+            mutations.append((action.key, action.body, action.size))
+        else:
+            mutations.append((action.key, None, 0))
+    return Effect(mutations, item_count_delta=growth[0], size_bytes_delta=growth[1])
 
 
 def _no_item(_key: bytes) -> None:

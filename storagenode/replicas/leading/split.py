@@ -4,6 +4,9 @@ A partition knows its item count and bytes, so a split must know those of the ra
 they are counted in an engine snapshot while traffic continues, and every write proposed since is added
 (`splits.Tally`). No proposal may be in flight when that snapshot is taken, so the next entry waits, once, until all
 are applied. In a large one they are estimated, and a later entry of each part corrects its counters.
+
+The counters of a global index's partition follow what its sources say (`Write.growth`). They too count as estimated
+when they prove wrong, or when the index has differed from its table.
 """
 
 from collections.abc import Callable
@@ -44,7 +47,7 @@ class LeaderSplit(EntryPart):
         self._quiet: list[Callable[[bool], None]] = []
         self._wanted: tuple[MakeSplit, Callable[[bool], None]] | None = None
         self._correction: tuple[Tally, int, Callable[[bool], None]] | None = None
-        self._is_estimate = False
+        self._is_estimate = self._wants_recount = False
         self.upper = owner.end
         self.number = 0
         self.tally: Tally | None = None
@@ -67,8 +70,9 @@ class LeaderSplit(EntryPart):
 
     @property
     def wants_entry(self) -> bool:
-        """Whether the next turn of proposals is for a split."""
-        return bool(self._quiet or self._wanted or self._correction or self.wants_checkpoint)
+        """Whether the next turn of proposals is for a split or a recount."""
+        is_asked = self.wants_checkpoint or self._wants_recount
+        return bool(self._quiet or self._wanted or self._correction or is_asked)
 
     @property
     def is_involved(self) -> bool:
@@ -83,6 +87,11 @@ class LeaderSplit(EntryPart):
     def ask_checkpoint(self) -> None:
         """Let all replicas take a checkpoint soon."""
         self.wants_checkpoint = True
+        self._ask()
+
+    def ask_recount(self) -> None:
+        """Let the next entry mark the counters as estimated."""
+        self._wants_recount = True
         self._ask()
 
     def propose(
@@ -129,17 +138,24 @@ class LeaderSplit(EntryPart):
                 draft.index_sizes = added(draft.index_sizes, error.index_sizes)
                 draft.is_estimated, draft.is_recounted = False, True
                 draft.dependents.append(done)
+        if self._wants_recount:
+            self._wants_recount = False
+            draft.is_estimated = draft.is_recounted = True
 
     def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Count a write's effect on the range that is to be split off, or to be recounted."""
-        del request, draft
+        if request.is_repair:
+            draft.is_estimated = True
         if self.tally is not None:
             self.tally.take(effect.mutations, stored)
         if self.recount is not None:
             self.recount.take(effect.mutations, stored)
 
     def close(self, draft: Draft) -> None:
-        """Reduce the counters of an entry that splits the partition to those of the part that stays."""
+        """Reduce the counters of an entry that splits the partition to those of the part that stays.
+
+        Counters below zero are wrong, and are marked for a recount.
+        """
         split = draft.split
         if split is not None:
             draft.item_count -= split.item_count
@@ -148,6 +164,8 @@ class LeaderSplit(EntryPart):
             self.upper = split.child.start
             self.number = draft.number
             self.tally = None
+        if draft.item_count < 0 or draft.size_bytes < 0:
+            draft.is_estimated = True
 
     def outside(self, request: Write) -> bytes | None:
         """A key of the request that is not in the partition any more; None if all are."""

@@ -537,10 +537,11 @@ class IndexComparer:
         entries = data_range(start, min(replica.end, request.entries_end or replica.end))
         throttle = self._throttle(replica, is_scheduled=request.is_scheduled)
         snapshot = self._engine.snapshot()
+        counters = replica.item_count, replica.size_bytes
         try:
             yield control_pb2.EntryDigestsChunk(names_items=True)
             async for chunk in _read_entries(
-                replica.table_id, entries, snapshot, request, throttle
+                replica, counters, entries, snapshot, request, throttle
             ):
                 yield chunk
         except SnapshotExpired as error:
@@ -589,12 +590,15 @@ def _handle(done: asyncio.Future[list[None]]) -> None:
 
 
 async def _read_entries(
-    table_id: int,
+    replica: Replica,
+    counters: tuple[int, int],
     entries: tuple[bytes, bytes],
     snapshot: Snapshot,
     request: control_pb2.EntryDigestsRequest,
     throttle: "_Throttle",
 ) -> Chunks:
+    """Yield the digests of a snapshot's entries. Ask for a recount unless they add up to its `counters`."""
+    table_id, (count, size) = replica.table_id, counters
     tally = DigestTally(request.listed)
     chunk = control_pb2.EntryDigestsChunk()
     start, end = request.start, request.end
@@ -610,6 +614,7 @@ async def _read_entries(
                 await throttle.step(STEP_ENTRIES)
             else:
                 body = open_record(record, "index entry")
+                count, size = count - 1, size - record_size(record)
                 item_key = item_key_in(body)
                 is_ours = start <= (item_key or nowhere) < end
                 if is_ours:
@@ -625,6 +630,9 @@ async def _read_entries(
                 chunk = control_pb2.EntryDigestsChunk()
     finally:
         cursor.close()
+    if (count or size) and replica.leadership is not None:
+        # A later write can end a difference, but not the error that the difference has left in the counters.
+        replica.splitting.ask_recount()
     chunk.buckets = tally.encoded()
     yield chunk
 

@@ -604,6 +604,9 @@ class Target:
             actions,
             int(BATCH_TIMEOUT_S * 1000),
             batch=batch,
+            # During a backfill the index lacks entries that the table's items had.
+            growth=None if entries is None or self.needs_items else entries.growth,
+            is_repair=entries is not None and bool(self._repairing),
         )
 
         def answered(answer: Answer) -> None:

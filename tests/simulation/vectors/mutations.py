@@ -9,7 +9,7 @@ from tests.simulation.patching import rewritten
 
 MUTATIONS = {
     "a removed vector keeps its entry": rewritten(
-        ItemChange, "in_index", "None if entry is None else after", "after"
+        ItemChange, "in_index", "None if entry is None else after + suffix", "after + suffix"
     ),
     "one partition is asked": rewritten(_Search, "_ask_more", "partition.end < end", "False"),
     "a range outlives a snapshot": rewritten(

@@ -135,7 +135,7 @@ FEED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "#t <= :now OR #t >= :oldest",
     ),
     "old entries of changed keys": rewritten(
-        ItemChange, "writes", "before == after", "after is not None"
+        ItemChange, "writes", "before != after", "after is None"
     ),
     "positions not in snapshots": (Replica, "capture", _capture_without_sources),
     "rules forgotten by new leaders": (LeaderFeed, "__init__", _lead_without_rules),

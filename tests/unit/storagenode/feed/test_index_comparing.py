@@ -196,6 +196,7 @@ class Pair:
         sent, self.source.client.sent = self.source.client.sent, []
         for request, on_answer in sent:
             self.target.environment.advance(PAUSE_S)
+            self.target.group.commit()  # the entry that asks for a recount
             self.target.replica.on_write(self.target.link, structs.replace(request, group=7))
             self.target.environment.turn()
             self.target.group.commit()
