@@ -197,6 +197,7 @@ class Router:
             archive_store=self._archive_store(options, platform, access.table_keys),
             backup_hold=platform.backup_hold,
             is_in_memory=platform.is_in_memory,
+            is_time_agreed=lambda: self.clock.is_agreed,
             history=history,
             count_event=self.measures.count,
             dax=options.dax,

@@ -249,6 +249,7 @@ class Services:
         account_id: Account number in ARNs.
         now: Monotonic seconds, the clock of deadlines.
         wall_clock: Unix seconds.
+        is_time_agreed: Whether those are the cluster's time, and not just this machine's.
         stretch: The cluster that holds strong tables; None if this router is not connected to one.
         ttl_change_interval_s: Least seconds between two changes of a table's time to live.
         has_aws_strong_limits: Whether strong tables refuse what they refuse at AWS.
@@ -300,6 +301,7 @@ class Services:
     archive_store: ObjectStore | None = None
     backup_hold: Callable[[], str] = str
     is_in_memory: bool = False
+    is_time_agreed: Callable[[], bool] = lambda: True
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     dax: DaxOptions = field(default_factory=DaxOptions)

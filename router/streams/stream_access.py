@@ -29,7 +29,14 @@ from router.routing.clusters import Cluster
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.timeline import Timeline
-from runtime.streams.stream_ids import ShardName, no_shard, no_stream, sequence_number, shard_id
+from runtime.streams.stream_ids import (
+    UNKNOWN_TIME_MS,
+    ShardName,
+    no_shard,
+    no_stream,
+    sequence_number,
+    shard_id,
+)
 
 RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20
@@ -351,3 +358,8 @@ async def _ask(
                 break
     error: DynamoDBError = ServiceUnavailableError()
     raise error
+
+
+def iterator_time_ms(services: Services) -> int:
+    """Return the time by which iterators are issued and expire."""
+    return int(services.wall_clock() * 1000) if services.is_time_agreed() else UNKNOWN_TIME_MS

@@ -30,6 +30,10 @@ from catalog.rows import TIMED_SHARD_IDS, SettingRow
 from datamodel.errors import ExpiredIteratorError, ResourceNotFoundError, ValidationError
 
 ITERATOR_LIFE_MS: Final = 15 * 60 * 1000
+UNKNOWN_TIME_MS: Final = 1 << 62
+"""The `issued_ms` of an iterator from a router that does not know the cluster's time. It never expires,
+and such a router lets none expire. Its own clock could make a new iterator look old.
+"""
 _VERSION: Final = 1
 _SHARD: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{16})?([0-9a-f]{8,16})")
 _SEQUENCE: Final = re.compile(r"[1-9][0-9]{0,14}([0-9]{15})([0-9]{10})")
@@ -160,6 +164,6 @@ def decode_iterator(text: str, now_ms: int) -> ShardIterator:
     if version != _VERSION:
         raise ValidationError(_INVALID_ITERATOR)
     iterator = ShardIterator(table_id, label, group, first, position, is_horizon, issued_ms)
-    if now_ms - iterator.issued_ms > ITERATOR_LIFE_MS:
+    if now_ms != UNKNOWN_TIME_MS and now_ms - iterator.issued_ms > ITERATOR_LIFE_MS:
         raise ExpiredIteratorError("The iterator has expired")
     return iterator

@@ -10,7 +10,7 @@ from datamodel.api.requests.streams import GetRecordsInput
 from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.context import Call
 from router.measuring.events import count_records, involve
-from router.streams.stream_access import RECORDS_MAX, check_group, read, stream_of
+from router.streams.stream_access import RECORDS_MAX, check_group, iterator_time_ms, read, stream_of
 from router.tables.lookup import known_table
 from runtime.streams.stream_ids import decode_iterator, encode_iterator
 from runtime.streams.stream_records import fitting_records
@@ -22,7 +22,7 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
     At the end of an open shard the answer is empty and comes at once.
     """
     services = call.services
-    now_ms = int(services.wall_clock() * 1000)
+    now_ms = iterator_time_ms(services)
     iterator = decode_iterator(request.ShardIterator, now_ms)
     limit = request.Limit or RECORDS_MAX
     if limit > RECORDS_MAX:

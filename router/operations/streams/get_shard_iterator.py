@@ -14,7 +14,7 @@ from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import ResourceNotFoundError, TrimmedDataAccessError, ValidationError
 from router.context import Call
-from router.streams.stream_access import Shard, find_shard, look_for_stream, read
+from router.streams.stream_access import Shard, find_shard, iterator_time_ms, look_for_stream, read
 from runtime.streams.stream_ids import (
     ShardIterator,
     encode_iterator,
@@ -66,7 +66,7 @@ async def handle(request: GetShardIteratorInput, call: Call) -> Mapping[str, Any
         first,
         position,
         kind in ("TRIM_HORIZON", "AT_TIMESTAMP"),
-        int(services.wall_clock() * 1000),
+        iterator_time_ms(services),
     )
     return {"ShardIterator": encode_iterator(iterator)}
 

@@ -8,10 +8,17 @@ import pytest
 
 from catalog.rows import StreamRow
 from datamodel.api.requests.streams import GetRecordsInput
+from datamodel.errors import ExpiredIteratorError
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.feed_messages import FeedPage, FeedRecord
 from router.operations.streams import get_records
-from runtime.streams.stream_ids import ShardIterator, decode_iterator, encode_iterator
+from router.streams.stream_access import iterator_time_ms
+from runtime.streams.stream_ids import (
+    ITERATOR_LIFE_MS,
+    ShardIterator,
+    decode_iterator,
+    encode_iterator,
+)
 from runtime.streams.stream_records import PAGE_BYTES_MAX, fitting_records
 
 STREAM = StreamRow(
@@ -60,7 +67,9 @@ def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, 
     monkeypatch.setattr(get_records, "stream_of", stream_of)
     monkeypatch.setattr(get_records, "known_table", lambda *_: None)
     catalog = SimpleNamespace(view=SimpleNamespace(tables_by_id={}))
-    services = SimpleNamespace(wall_clock=lambda: 5.0, region="us-east-1", catalog=catalog)
+    services = SimpleNamespace(
+        wall_clock=lambda: 5.0, is_time_agreed=lambda: True, region="us-east-1", catalog=catalog
+    )
     iterator = encode_iterator(ShardIterator(256, STREAM.label, 7, 1, 3, False, 5000))
     call = SimpleNamespace(
         context=SimpleNamespace(is_exempt=True, timeline=[]), services=services, deadline=9.0
@@ -71,3 +80,22 @@ def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, 
         assert following is None
     else:
         assert decode_iterator(following, 5000).position == goes_on_at
+
+
+def test_an_iterator_expires_only_by_the_time_that_the_cluster_agrees_on():
+    def time_ms(after_s, *, is_agreed=True):
+        clock = SimpleNamespace(
+            wall_clock=lambda: 1.7e9 + after_s, is_time_agreed=lambda: is_agreed
+        )
+        return iterator_time_ms(clock)
+
+    def use(issued_ms, now_ms):
+        text = encode_iterator(ShardIterator(256, STREAM.label, 7, 1, 3, False, issued_ms))
+        return decode_iterator(text, now_ms).position
+
+    life_s, year_s = ITERATOR_LIFE_MS / 1000, 365 * 86_400
+    assert use(time_ms(-year_s, is_agreed=False), time_ms(0)) == 3
+    assert use(time_ms(0), time_ms(year_s, is_agreed=False)) == 3
+    assert use(time_ms(0), time_ms(life_s)) == 3
+    with pytest.raises(ExpiredIteratorError):
+        use(time_ms(0), time_ms(life_s + 1))
