@@ -14,7 +14,7 @@ from catalog.tables.table_descriptions import table_name_of
 from datamodel.api.requests.statements import ExecuteTransactionInput, ParameterizedStatement
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
 from datamodel.items.attribute_values import AttributeValue, value_size
-from datamodel.items.items import Item, decode_item, encode_item
+from datamodel.items.items import Item
 from datamodel.items.key_encoding import KEY_MISMATCH, check_key
 from datamodel.partiql import (
     NO_FULL_KEY,
@@ -33,6 +33,7 @@ from datamodel.partiql import (
 from proto.wire.messages import Action, Reason
 from router.access.authorisation import PermissionDenied
 from router.context import Call
+from router.items.projections import project
 from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry
 from router.statements.preparation import prepare_all
@@ -306,7 +307,7 @@ def _key_of(statement: Select, entry: TableEntry) -> Item:
 def _shown(statement: Select, body: bytes) -> bytes:
     if statement.columns is None:
         return body
-    return encode_item(projection_of(statement.columns).apply(decode_item(body)))
+    return project(projection_of(statement.columns), body)
 
 
 def _action(statement: _Write, return_on_failure: bool, entry: TableEntry) -> Action:

@@ -1,10 +1,10 @@
 """TransactGetItems: up to 100 items of any tables as they were together at one moment."""
 
 from datamodel.api.requests.transactions import Get, TransactGetItemsInput
-from datamodel.items.items import Item, decode_item, encode_item, normalise_item
+from datamodel.items.items import Item, normalise_item
 from datamodel.items.key_encoding import check_key
 from router.context import Call
-from router.items.projections import read_projection_expression
+from router.items.projections import project, read_projection_expression
 from router.routing.partition_map import TableEntry
 from router.transactions.reads import TransactedRead, read_transacted
 
@@ -30,7 +30,7 @@ def _read(asked: Get) -> TransactedRead:
     def show(body: bytes) -> bytes | None:
         if projection is None:
             return body
-        shown = projection.apply(decode_item(body))
-        return encode_item(shown) if shown else None  # (GetItem gives an empty item)
+        shown = project(projection, body)
+        return None if shown == b"{}" else shown  # (GetItem gives an empty item)
 
     return TransactedRead(asked.TableName, find_key, show)

@@ -17,7 +17,8 @@ import msgspec
 
 from catalog.rows import PartitionRow
 from datamodel.errors import ServiceUnavailableError
-from datamodel.items.items import decode_item, encode_item
+from datamodel.items.items import encode_item
+from datamodel.items.partial_items import reader_of
 from datamodel.limits import ITEM_SIZE_BYTES_MAX, PAGE_SIZE_BYTES_MAX
 from proto.wire.messages import Answer, Page, Query
 from router.admission.capacity import IndexName, IndexUnits, read_units
@@ -279,8 +280,9 @@ class PageReader(Generic[_Plan]):
         )
         key = None
         if last is not None:
-            evaluated = decode_item(last)
-            key = {name: evaluated[name] for name in self._plan.target.start_names}
+            names = self._plan.target.start_names
+            evaluated = reader_of(names)(last)
+            key = {name: evaluated[name] for name in names}
         page = PageResult(
             entry, self._items, self._count, self._scanned, key, self._range, units, indexes
         )

@@ -220,7 +220,9 @@ class Checker(Part):
             elif part_of(key, len(DATA)) == ITEMS_PART:
                 count += 1
                 size += record_size(value)
-                items[key[len(DATA) :]] = decode_item(open_record(value))
+                item = items[key[len(DATA) :]] = decode_item(open_record(value))
+                if record_size(value) != item_size(item):  # updates, indexes and streams rely on it
+                    self._world.violate("stored-size", (node.name, record_size(value), item))
             else:
                 entries[key[len(DATA) :]] = open_record(value)
             crc = zlib.crc32(value, zlib.crc32(key, crc))
