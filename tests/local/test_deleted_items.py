@@ -5,7 +5,9 @@ from collections import Counter
 
 import pytest
 
+from datamodel.items.key_encoding import table_id_of
 from storagenode.engines import leveldb_cursors, leveldb_seeking, stop_keys
+from storagenode.engines.engine import DATA
 from storagenode.workers.expiry import expirer
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, THERE, on_loop, started
@@ -83,7 +85,7 @@ async def test_a_query_over_a_queue_lets_the_loop_turn(tmp_path, monkeypatch, is
 async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_path, monkeypatch):
     monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", 0)
     met = []
-    monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: met.append(b"queue" in key))
+    monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: met.append(key))
 
     async def stop_keys_passed(items):
         await db.advance(0)
@@ -93,7 +95,8 @@ async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_p
                 assert (await db.on_table("Query", **queues.poll(index, is_forward)))[
                     "Items"
                 ] == items
-        return sum(met)
+        table_id = db.router(HERE).catalog.view.tables["items"].table_id
+        return sum(key.startswith(DATA) and table_id_of(key[1:]) == table_id for key in met)
 
     async with started("--data-dir", str(tmp_path)) as db:
         await db.call("CreateTable", **queues.creation("items"))

@@ -92,7 +92,7 @@ async def test_a_cluster_that_is_lost_during_its_conversion_can_be_restored_on_t
             await lost.admin.encryption.change(ChangeEncryptionRequest(switches_on=True), None)
             await lost.done("backup", "tuesday")
             assert not encryption_row(lost.admin.catalog.view).refuses_plain
-    assert len(heads(tmp_path / "store")) == 2
+    assert {b"QRA\x01", b"QRA\x02"} <= heads(tmp_path / "store")  # plain and encrypted objects
     async with keyed(tmp_path, OLD_KEY, flags=("--trust-plain-backups", lost.home)) as new:
         await new.done("restore", "monday")
         assert await new.keys("orders") == ["a", "b"]
