@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from datamodel.items.vectors import VectorSpec
-from storagenode.replicas.reads.vectors import inverted_file
+from storagenode.replicas.reads.vectors import distances, inverted_file
 from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
 from tests.support.vectors import FUNCTIONS, is_exact
 
@@ -95,6 +95,16 @@ def test_embeddings_take_little_memory_and_few_are_read_although_they_share_an_o
     one.put(range(500), vectors[1:])
     assert one.file.size_bytes() < 500 * 600
     assert one.is_exact(vectors[0])
+    assert one.read_count < 60
+
+
+@pytest.mark.parametrize("converted", [1, 7 * 64, 1_000_000])
+def test_codes_are_multiplied_in_pieces_of_any_size(monkeypatch, converted):
+    monkeypatch.setattr(distances, "CONVERTED_AT_ONCE", converted)
+    vectors, one = np.random.default_rng(1).normal(size=(1501, 64)), Modelled("COSINE", 64)
+    one.put(range(1500), vectors[1:])
+    assert one.is_exact(vectors[0])
+    assert one.is_exact(vectors[0], tag=7)
     assert one.read_count < 60
 
 

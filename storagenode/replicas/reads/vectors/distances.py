@@ -25,6 +25,8 @@ MEASURED_MAX: Final = 20_000
 
 Only so many nearly equal vectors reach it. It is no less than `inverted_file.EXACT_MAX`, so exact searches stay so.
 """
+CONVERTED_AT_ONCE: Final = 80_000
+"""How many coordinates become floats at a time. So few stay in the processor's cache until they are multiplied."""
 
 _CODE_MAX: Final = 127
 _ROUNDING: Final = 2.0**-23
@@ -47,6 +49,18 @@ def _quick_norms(vectors: Doubles) -> Doubles:
     """Return lengths for bounds. Those of scores come from `_norms`, whose rounding is the same in every row."""
     norms: Doubles = np.sqrt(np.einsum("...i,...i->...", vectors, vectors))
     return norms
+
+
+def _products(parts: Sequence[Part], vector: Floats) -> Floats:
+    """Return the product of each row's code and a vector."""
+    step, products = max(CONVERTED_AT_ONCE // len(vector), 1), []
+    for rows, at in parts:
+        codes = rows.codes if at is None else rows.codes.take(at, 0)
+        products += [
+            codes[start : start + step].astype(np.float32, copy=False).dot(vector)
+            for start in range(0, len(codes), step)
+        ]
+    return np.concatenate(products)
 
 
 class Quantiser:
@@ -131,13 +145,8 @@ class Quantiser:
         scales, norms, errors = np.concatenate(
             [rows.measures if at is None else rows.measures.take(at, 0) for rows, at in parts]
         ).T
-        # A block is small enough to stay in the processor's cache between its conversion and its product.
-        products = [
-            np.asarray(rows.codes if at is None else rows.codes.take(at, 0), np.float32).dot(unit)
-            for rows, at in parts
-        ]
         # `most` is an upper bound of each product of `scale * code` and the unit. Arrays are changed in place.
-        most = np.concatenate(products) * scales
+        most = _products(parts, unit) * scales
         most += norms * ((len(point) + 4) * _ROUNDING)
         if is_product:
             return np.asarray((most + errors) * -length - point @ self._origin)
