@@ -2,14 +2,17 @@
 
 The caller gathers records in memory until they make a run, which is written in small blocks. To merge, the blocks
 of all runs are read in the order of their first keys: whatever lies below the next block's first key is then
-complete. So memory holds one run, or one block of each run. Calls block, and come one at a time from any thread.
+complete. So memory holds one run, or one block of each run. Calls block, and come one at a time from any thread;
+only the pages of several ranges may be read at once.
 """
 
 import secrets
 import tempfile
+import threading
 import weakref
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
+from itertools import zip_longest
 from operator import attrgetter
 from typing import IO, Final, Generic, NamedTuple, Protocol, TypeVar
 
@@ -38,6 +41,12 @@ class _Keyed(Protocol):
 
 
 T = TypeVar("T", bound=_Keyed)
+
+
+def between(records: list[T], start: bytes, end: bytes | None) -> list[T]:
+    """Return those of some sorted records whose keys are from `start` and below `end`, if there is an end."""
+    stop = None if end is None else bisect_left(records, end, key=key_of)
+    return records[bisect_left(records, start, key=key_of) : stop]
 
 
 class _Block(NamedTuple):
@@ -69,6 +78,7 @@ class SortedRuns(Generic[T]):
         self._file: IO[bytes] | None = None
         self._blocks: list[_Block] = []
         self._runs = 0
+        self._reading = threading.Lock()
         self._key = secrets.token_bytes(KEY_SIZE)  # it decides nothing
 
     def add(self, records: Iterable[T]) -> None:
@@ -91,8 +101,12 @@ class SortedRuns(Generic[T]):
         self.index_bytes += sum(len(block.first) + 2 * RECORD_OVERHEAD_BYTES for block in blocks)
         self._runs += 1
 
-    def pages(self, newest: Iterable[T]) -> Iterator[list[T]]:
+    def pages(
+        self, newest: Iterable[T], start: bytes = b"", end: bytes | None = None
+    ) -> Iterator[list[T]]:
         """Merge the runs with one that never left memory, and yield the records a few megabytes at a time.
+
+        Of the runs in the file, only the keys from `start` and below `end` count.
 
         Raises:
             OSError: The file cannot be read, or differs from what was written.
@@ -101,20 +115,27 @@ class SortedRuns(Generic[T]):
         held: list[list[T]] = [*([] for _ in range(self._runs)), self._combine(newest)]
         del newest
         size = 0
-        for block in sorted(self._blocks):
+        for block in sorted(self._blocks_in(start, end)):
             if size >= PAGE_BYTES:
                 size = 0
                 if page := self._take_below(held, block.first):
                     yield page
-            held[block.run] += self._read(block)
+            held[block.run] += between(self._read(block), start, end)
             size += block.size_bytes
         if page := self._combine(record for run in held for record in run):
             yield page
 
+    def _blocks_in(self, start: bytes, end: bytes | None) -> Iterator[_Block]:
+        for block, following in zip_longest(self._blocks, self._blocks[1:]):
+            is_before = following and following.run == block.run and following.first <= start
+            if not is_before and (end is None or block.first < end):
+                yield block
+
     def _read(self, block: _Block) -> list[T]:
         assert self._file is not None
-        self._file.seek(block.offset)
-        data = self._file.read(block.length)
+        with self._reading:
+            self._file.seek(block.offset)
+            data = self._file.read(block.length)
         try:
             return self._decode(decrypt_salted(self._key, data, b"%d" % block.offset))
         except DecryptionError:

@@ -1,15 +1,19 @@
 """Reads a table's items at one moment for jobs and calls, after waiting until the store has that moment."""
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from math import inf
 from typing import Final, NoReturn
 
+import msgspec
+
 from admin.control.backups.home import Home
+from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import Waits
 from catalog.backups.rows import Moment, Window
 from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
+from datamodel.items.key_encoding import KEYSPACE_SIZE
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
@@ -17,6 +21,7 @@ from runtime.archive.losses import shown_time
 from runtime.archive.plans import WindowReader
 from runtime.archive.ranges import KeyRanges
 from runtime.archive.reading import ByStamps, Difference, PlanReader, Throttle
+from runtime.archive.sorted_runs import between
 from runtime.archive.versions import Versions, read_versions
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
@@ -219,8 +224,31 @@ class Cuts:
         If the moment `accepts_loss`, `on_loss` is called for each loss. Otherwise the first one raises `Lost`.
         """
         reader = self._reader(moment, await self.plan(moment, 0, ranges), on_loss, throttle, ranges)
+        async for items in self._checked(moment, reader.items(after)):
+            yield items
+
+    async def items_in(
+        self, moment: Moment, plan: Plan, keys: KeyRange, on_loss: Callable[[str], None]
+    ) -> AsyncGenerator[list[ArchivedItem], None]:
+        """Yield a range of the items of a fixed moment's plan, like `items`, from the pieces that have it."""
+        pieces = [
+            piece
+            for piece in plan.pieces
+            if keys.overlaps(piece.start[KEYSPACE_SIZE:], piece.end[KEYSPACE_SIZE:] or None)
+        ]
+        reader = self._reader(moment, msgspec.structs.replace(plan, pieces=pieces), on_loss)
+        # A reader begins behind a key, and every key of the range is behind this one.
+        async for page in self._checked(moment, reader.items(keys.start[:-1])):
+            if items := between(page, *keys):
+                yield items
+            if not keys.overlaps(page[-1].key, None):
+                return
+
+    async def _checked(
+        self, moment: Moment, pages: AsyncIterator[list[ArchivedItem]]
+    ) -> AsyncIterator[list[ArchivedItem]]:
         try:
-            async for items in reader.items(after):
+            async for items in pages:
                 self._check_key(moment)
                 yield items
         except Damaged as error:

@@ -10,18 +10,20 @@ id, so that the partition recognises a late copy. A job that cannot send it agai
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from admin.control.backups.key_ranges import ALL_KEYS, KeyRange, next_range
+from admin.control.backups.sorting import Sorter, in_thread
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.table_jobs import wanted_partitions
 from catalog.job_kinds import DELETE_TABLE, Step
-from catalog.rows import JobRow
+from catalog.rows import JobRow, PartitionRow
 from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
-from datamodel.items.key_encoding import table_range
+from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
 from proto.wire.feed_messages import CAUSE_LOAD, Cause
 from proto.wire.messages import (
     PUT,
@@ -51,6 +53,10 @@ WRITE_OLD_ITEMS_MAX: Final = 16
 """Maximum actions of one write that return the item if their condition fails. The answer must fit a frame."""
 WRITES_AT_ONCE: Final = 2
 """Maximum concurrent writes of one call. Clients of other tables wait behind them, a few milliseconds for each."""
+FURTHER_RANGES_MAX: Final = 3
+"""Maximum ranges that all jobs together write beside the one that each may. Each has two pages in memory, and what
+its reader sorts.
+"""
 SINGLE_WRITES_AT_ONCE: Final = 64
 """Maximum concurrent writes of one call when each action is a write of its own."""
 WRITE_TIMEOUT_S: Final = 5.0
@@ -99,6 +105,7 @@ class Loads:
         self._wall_clock = wall_clock
         self._on_demand = on_demand_partitions
         self._split_bytes = split_bytes
+        self._further_ranges = 0
 
     # --- a new table ---
 
@@ -114,6 +121,53 @@ class Loads:
         following = replace(job, step=Step.FILL, version=job.version + 1)
         await self._catalog.write([update(following)])
         return following
+
+    async def bounds(self, table: TableDescription) -> list[bytes]:
+        """Return the key at which each partition of a table begins. Raises `NotYet`."""
+        return [row.start[KEYSPACE_SIZE:] for row in await self._rows(table)]
+
+    async def fill_ranges(
+        self,
+        table: TableDescription,
+        ranges: Sequence[KeyRange],
+        fill: Callable[[KeyRange], Coroutine[None, None, None]],
+    ) -> None:
+        """Call `fill` for each range, for several at once. The first that raises ends the others."""
+        rows, prefix = await self._rows(table), table_range(table.table_id)[0]
+        starts = [row.start for row in rows]
+        waiting = {
+            number: rows[bisect_right(starts, prefix + each.start) - 1]
+            for number, each in enumerate(ranges)
+        }
+        running: dict[asyncio.Task[None], PartitionRow] = {}
+        try:
+            while waiting or running:
+                number = next_range(waiting, running.values())
+                if number is not None and (
+                    not running or self._further_ranges < FURTHER_RANGES_MAX
+                ):
+                    self._further_ranges += bool(running)
+                    running[asyncio.create_task(fill(ranges[number]))] = waiting.pop(number)
+                    continue
+                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+                for task in [task for task in running if task.done()]:
+                    del running[task]
+                    self._further_ranges -= bool(running)
+                    task.result()
+        except (Exception, asyncio.CancelledError):
+            self._further_ranges -= max(len(running) - 1, 0)
+            for task in running:
+                task.cancel()
+            await asyncio.gather(*running, return_exceptions=True)
+            raise
+
+    async def fill_sorted(self, table: TableDescription, sorter: Sorter) -> None:
+        """Put all items of a sorter, into several partitions at once. Raises as `put`."""
+        ranges = ALL_KEYS.cut(await self.bounds(table))
+        pages = dict(zip(ranges, await asyncio.to_thread(sorter.pages, ranges), strict=True))
+        await self.fill_ranges(
+            table, ranges, lambda each: self.fill(table, in_thread(pages.pop(each)))
+        )
 
     async def fill(
         self,
@@ -284,6 +338,17 @@ class Loads:
         """Return when the writes that were given up before this call can no longer arrive."""
         await asyncio.sleep(LATE_S)
 
+    async def _rows(self, table: TableDescription) -> Sequence[PartitionRow]:
+        if not self._catalog.view.has_whole(table.table_id):
+            await self._refresh(table)
+        return self._known_rows(table)
+
+    def _known_rows(self, table: TableDescription) -> Sequence[PartitionRow]:
+        view = self._catalog.view
+        if not view.has_whole(table.table_id):
+            raise NotYet("the table's partitions are not all known")
+        return view.partitions(table.table_id).rows
+
     async def _refresh(self, table: TableDescription) -> None:
         found = await self._catalog.refresh_table(table.name)
         if found is None or found.table_id != table.table_id or found.status == "DELETING":
@@ -301,10 +366,7 @@ class Loads:
 
         What was sent under one unsettled id stays together and apart from the rest, save where a split divides it.
         """
-        view = self._catalog.view
-        if not view.has_whole(table.table_id):
-            raise NotYet("the table's partitions are not all known")
-        rows = view.partitions(table.table_id).rows
+        rows = self._known_rows(table)
         starts = [row.start for row in rows]
         by_partition: dict[tuple[int, bytes | None], list[int]] = {}
         for place in places:

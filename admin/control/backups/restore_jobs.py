@@ -3,7 +3,7 @@
     restore_table   begin -> place -> open -> fill -> settle -> done
                     begin:   the store has the moment, and no object of it is missing
                     place, open:  as for any new table, with as many partitions as the items need
-                    fill:    items are written in the order of keys; the job notes the last one
+                    fill:    several ranges of keys are written at once, each in order; the job notes how far
                     settle:  the table holds exactly as much as was read, and its indexes are whole
 
 The new table has its source's secret, so the items come in its own order. Those with plain keys get new keys, and
@@ -15,14 +15,16 @@ cluster, `begin` has a staging table filled there, and `fill` reads that (`stron
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
-from typing import NamedTuple, TypeAlias
+from functools import partial
+from typing import TypeAlias
 
 from admin.control.backups.cuts import Cuts, Lost, lost, told
+from admin.control.backups.key_ranges import KeyRange, Span, Written
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
-from admin.control.backups.sorting import next_round, sorted_pages
+from admin.control.backups.sorting import next_round
 from admin.control.backups.strong_tables.staging import Staging
 from admin.control.jobs import NotYet
 from catalog.backups.rows import RestoreRow, row_name
@@ -38,20 +40,54 @@ from runtime.encryption.objects import KeyMissing
 log = logging.getLogger(__name__)
 
 
-class _Read(NamedTuple):
-    """Consecutive items of a source: the last key that they have there, their number and their size."""
-
-    last_key: bytes = b""
-    item_count: int = 0
-    size_bytes: int = 0
-
-    def plus(self, page: list[ArchivedItem]) -> "_Read":
-        size_bytes = sum([item.size for item in page])
-        return _Read(page[-1].key, self.item_count + len(page), self.size_bytes + size_bytes)
-
-
 _Pages: TypeAlias = AsyncIterator[list[ArchivedItem]]
-_Count: TypeAlias = Callable[[_Read], Awaitable[None]]
+_Read: TypeAlias = Callable[[KeyRange], _Pages]
+
+
+class _OtherKeys(Exception):
+    """The source's keys were not made with the table's secret."""
+
+
+class _Filling:
+    """The step `fill` of one restore: what it has written, and its notes of that.
+
+    Attributes:
+        job: As it was last stored.
+    """
+
+    def __init__(
+        self, catalog: CatalogClient, now: Callable[[], float], job: JobRow, row: RestoreRow
+    ) -> None:
+        self.job = job
+        self.written = Written.stored(job.args, row.item_count, row.size_bytes)
+        self.losses = list(row.losses)
+        self._row = row
+        self._catalog = catalog
+        self._now = now
+        self._noted_at = now()
+        self._is_noting = False
+
+    async def count(self, span: Span) -> None:
+        """Count a span that has been written, and note the progress if that is due."""
+        self.written = self.written.plus(span)
+        if not self._is_noting and self._now() - self._noted_at >= CHECKPOINT_S:
+            await self.note(Step.FILL)
+
+    async def note(self, step: Step) -> None:
+        """Store the progress and the job's step."""
+        job, first = self.job, self.written.first
+        args = {**job.args, **self.written.args()}
+        self.job = replace(job, step=step, args=args, version=job.version + 1)
+        self._row = replace(
+            self._row,
+            item_count=first.item_count,
+            size_bytes=first.size_bytes,
+            losses=told(self.losses),
+            version=self._row.version + 1,
+        )
+        self._is_noting = True  # it stays so after a failure, which ends the step
+        await self._catalog.write([update(self.job), update(self._row)])
+        self._is_noting, self._noted_at = False, self._now()
 
 
 class RestoreJobs:
@@ -121,70 +157,73 @@ class RestoreJobs:
         return self._staging
 
     async def _fill(self, job: JobRow, row: RestoreRow, table: TableDescription) -> JobRow:
-        after = bytes.fromhex(str(job.args.get("after", "")))
-        item_count, size_bytes, losses = row.item_count, row.size_bytes, list(row.losses)
-        noted_at = self._now()
-
-        async def note(step: Step) -> None:
-            nonlocal job, row
-            args = {**job.args, "after": after.hex()}
-            job = replace(job, step=step, args=args, version=job.version + 1)
-            row = replace(
-                row,
-                item_count=item_count,
-                size_bytes=size_bytes,
-                losses=told(losses),
-                version=row.version + 1,
-            )
-            await self._catalog.write([update(job), update(row)])
-
-        async def count(written: _Read) -> None:
-            nonlocal after, item_count, size_bytes, noted_at
-            after = written.last_key
-            item_count += written.item_count
-            size_bytes += written.size_bytes
-            if self._now() - noted_at >= CHECKPOINT_S:
-                await note(Step.FILL)
-                noted_at = self._now()
-
+        filling = _Filling(self._catalog, self._now, job, row)
         if row.stretch_moment is None:
-            await self._write(table, self._cuts.items(row.moment, after, losses.append), count)
+            plan = await self._cuts.plan(row.moment)
+            # A range that began within a piece would read all the changes of that piece once more.
+            bounds = [piece.start[KEYSPACE_SIZE:] for piece in plan.pieces]
+            read = partial(self._cuts.items_in, row.moment, plan, on_loss=filling.losses.append)
+            await self._write(table, read, bounds, filling)
         else:
             staging = self._stretch_staging()
             staged = await staging.fill(row, table)
-            await self._write(table, staging.items(table, staged.table_id, after), count)
-            if item_count != staged.item_count:
+            bounds = await self._loads.bounds(table)
+            await self._write(
+                table, partial(staging.items, table, staged.table_id), bounds, filling
+            )
+            if (item_count := filling.written.first.item_count) != staged.item_count:
                 raise Lost(f"The staging table gave {item_count} of {staged.item_count} items")
-        await note(Step.SETTLE)
-        return job
+        assert not filling.written.others
+        await filling.note(Step.SETTLE)
+        return filling.job
 
-    async def _write(self, table: TableDescription, pages: _Pages, count: _Count) -> None:
-        """Write a source's items. Its first key shows whether they were made with the table's secret."""
-        first = await anext(pages, None)
-        if first is None:
-            return
-        pages = _following(first, pages)
-        if _rekeyed(table, first[:1]) == first[:1]:
-            await self._loads.fill(table, pages, lambda page: count(_Read().plus(page)))
-        else:
-            await self._write_rekeyed(table, pages, count)
+    async def _write(
+        self, table: TableDescription, read: _Read, bounds: list[bytes], filling: _Filling
+    ) -> None:
+        """Write what is missing of a source, in ranges between these keys."""
+        write = partial(self._write_range, table, read, filling)
+        try:
+            await self._loads.fill_ranges(table, filling.written.missing(bounds), write)
+        except _OtherKeys:
+            filling.written = Written(filling.written.first)  # the others are of empty ranges
+            await self._write_rekeyed(table, read, filling)
 
-    async def _write_rekeyed(self, table: TableDescription, pages: _Pages, count: _Count) -> None:
-        sorter, sorted_bytes, read, looked_at = next_round(0), 0, _Read(), self._now()
-        async for page in pages:
+    async def _write_range(
+        self, table: TableDescription, read: _Read, filling: _Filling, keys: KeyRange
+    ) -> None:
+        """Write a range of a source. Its first key shows whether the keys were made with the table's secret."""
+        at, pages = keys.start, read(keys)
+
+        async def count(page: list[ArchivedItem]) -> None:
+            nonlocal at
+            span = Span.of(at, page)
+            at = span.end
+            await filling.count(span)
+
+        if (first := await anext(pages, None)) is not None:
+            if _rekeyed(table, first[:1]) != first[:1]:
+                raise _OtherKeys
+            await self._loads.fill(table, _following(first, pages), count)
+        if keys.end is not None and at < keys.end:
+            filling.written = filling.written.plus(Span(at, keys.end))
+
+    async def _write_rekeyed(self, table: TableDescription, read: _Read, filling: _Filling) -> None:
+        start = filling.written.first.end
+        sorter, sorted_bytes, span, looked_at = next_round(0), 0, Span(start, start), self._now()
+        async for page in read(KeyRange(start, None)):
             await asyncio.to_thread(sorter.add, await asyncio.to_thread(_rekeyed, table, page))
-            read = read.plus(page)
+            span = span.plus(Span.of(span.end, page))
             if sorter.is_full:
-                await self._loads.fill(table, sorted_pages(sorter))
-                await count(read)
+                await self._loads.fill_sorted(table, sorter)
+                await filling.count(span)
                 sorted_bytes += sorter.size_bytes
-                sorter, read = next_round(sorted_bytes), _Read()
+                sorter, span = next_round(sorted_bytes), Span(span.end, span.end)
             elif self._now() - looked_at >= CHECKPOINT_S:
                 await self._loads.check_table(table)
                 looked_at = self._now()
-        if read.item_count:
-            await self._loads.fill(table, sorted_pages(sorter))
-            await count(read)
+        if span.item_count:
+            await self._loads.fill_sorted(table, sorter)
+            await filling.count(span)
 
     async def _settle(self, job: JobRow, row: RestoreRow, table: TableDescription) -> None:
         writes = await self._loads.settle(table)

@@ -11,8 +11,9 @@ import tempfile
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from typing import Final
 
+from admin.control.backups.key_ranges import KeyRange
 from runtime.archive.formats import ArchivedItem
-from runtime.archive.sorted_runs import RECORD_OVERHEAD_BYTES, SortedRuns, key_of
+from runtime.archive.sorted_runs import RECORD_OVERHEAD_BYTES, SortedRuns, between, key_of
 
 log = logging.getLogger(__name__)
 
@@ -59,10 +60,13 @@ class Sorter:
                 )
                 self.is_full = True
 
-    def pages(self) -> Iterator[list[ArchivedItem]]:
-        """Return the last item of each key in the order of keys, once. Raises as `SortedRuns.pages`."""
-        items, self._items = self._items, []
-        return self._runs.pages(items)
+    def pages(self, ranges: Iterable[KeyRange]) -> list[Iterator[list[ArchivedItem]]]:
+        """Return for each range the last item of each key in the order of keys, once.
+
+        Several threads may each read one range. That raises as `SortedRuns.pages`.
+        """
+        items, self._items = _latest(self._items), []
+        return [self._runs.pages(between(items, *each), *each) for each in ranges]
 
     def _spill(self) -> None:
         if not self._spilled_bytes:
@@ -77,9 +81,8 @@ def next_round(sorted_bytes: int) -> Sorter:
     return Sorter(min(max(ROUND_GROWTH * sorted_bytes, ROUND_BYTES_MIN), ROUND_BYTES_MAX))
 
 
-async def sorted_pages(sorter: Sorter) -> AsyncIterator[list[ArchivedItem]]:
+async def in_thread(pages: Iterator[list[ArchivedItem]]) -> AsyncIterator[list[ArchivedItem]]:
     """Yield a sorter's pages, which are read in a thread."""
-    pages = sorter.pages()
     while (page := await asyncio.to_thread(next, pages, None)) is not None:
         yield page
 

@@ -26,7 +26,7 @@ from admin.control.backups.imports.error_lists import ErrorLists, error_line
 from admin.control.backups.imports.items import Checked, check_entries, layout_of
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
-from admin.control.backups.sorting import Sorter, next_round, sorted_pages
+from admin.control.backups.sorting import Sorter, next_round
 from admin.control.backups.sources import OBJECTS_MAX, Batch, read_batches, survey
 from admin.control.jobs import Waits
 from catalog.backups.arns import import_arn
@@ -176,7 +176,7 @@ class ImportJobs:
         self, job: JobRow, table: TableDescription, sorter: Sorter, tally: "_Tally", step: Step
     ) -> JobRow:
         """End a round: write its items, and then store the progress."""
-        await self._loads.fill(table, sorted_pages(sorter))
+        await self._loads.fill_sorted(table, sorter)
         return await self._note(job, tally, step)
 
     async def _note(self, job: JobRow, tally: "_Tally", step: Step) -> JobRow:

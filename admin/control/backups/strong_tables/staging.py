@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from admin.control.backups.cuts import Lost
+from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.loads import RETRY_S
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
@@ -112,17 +113,17 @@ class Staging(Reconciler):
             await catalog.write(writes)
 
     async def items(
-        self, table: TableRow, staged_id: int, after: bytes
+        self, table: TableRow, staged_id: int, keys: KeyRange
     ) -> AsyncIterator[list[ArchivedItem]]:
-        """Yield a staging table's items in pages, in the order of keys, from behind the key `after`.
+        """Yield a range of a staging table's items in pages, in the order of keys.
 
         Raises:
             NotYet: A partition does not answer.
         """
         prefix, end = table_range(staged_id)
-        start = prefix + after + b"\0" if after else prefix
+        start, end = prefix + keys.start, end if keys.end is None else prefix + keys.end
         while start < end:
-            page, page_end = await self._page(staged_id, start)
+            page, page_end = await self._page(staged_id, start, end)
             items = []
             for raw in msgspec.json.decode(b"[%b]" % page.items, type=list[msgspec.Raw]):
                 item = decode_item(body := bytes(raw))
@@ -132,16 +133,17 @@ class Staging(Reconciler):
                 yield items
             start = page_end if page.last is None else prefix + items[-1].key + b"\0"
 
-    async def _page(self, staged_id: int, start: bytes) -> tuple[Page, bytes]:
-        """Return the page that begins at a key, and the end of its partition."""
+    async def _page(self, staged_id: int, start: bytes, end: bytes) -> tuple[Page, bytes]:
+        """Return the page that begins at a key, and the end of its range in that partition."""
         for pause_s in RETRY_S:
             await asyncio.sleep(pause_s)
             row = self._stretch.catalog.view.partitions(staged_id).find(start)
             if row is not None:
-                query = Query(0, row.group, start, row.end, strong=True, size_limit=PAGE_BYTES)
+                stop = min(row.end, end)
+                query = Query(0, row.group, start, stop, strong=True, size_limit=PAGE_BYTES)
                 answer = await self._stretch.client.request(query, READ_TIMEOUT_S)
                 if isinstance(answer, Page):
-                    return answer, row.end
+                    return answer, stop
         raise NotYet("a partition of the staging table does not answer")
 
     # --- afterwards ---

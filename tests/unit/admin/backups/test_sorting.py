@@ -4,11 +4,13 @@ import errno
 import random
 import tempfile
 import tracemalloc
+from itertools import zip_longest
 from types import SimpleNamespace
 
 import pytest
 
 from admin.control.backups import sorting
+from admin.control.backups.key_ranges import ALL_KEYS
 from admin.control.backups.sorting import Sorter
 from runtime.archive import sorted_runs
 from runtime.archive.formats import ArchivedItem
@@ -42,7 +44,7 @@ def fill(sorter, batches, keys=10**6, sizes=(20,)):
 
 
 def given(sorter):
-    pages = list(sorter.pages())
+    pages = list(*sorter.pages([ALL_KEYS]))
     assert all(pages)
     return [item for page in pages for item in page]
 
@@ -55,6 +57,22 @@ def test_the_last_item_of_each_key_comes_in_order(keys, batches):
     assert given(sorter) == wanted
 
 
+@pytest.mark.parametrize("batches", [2, 150])
+def test_ranges_that_are_read_in_turns_have_each_item_once(batches):
+    sorter = Sorter(NO_LIMIT)
+    wanted = fill(sorter, batches, 2_000, sizes=(1, 20, 20, 3_000))
+    bounds = sorted(
+        {wanted[1].key, wanted[1].key + b"\0", wanted[len(wanted) // 2].key, b"\xff" * 9}
+    )
+    ranges = ALL_KEYS.cut(bounds)
+    found = [[] for _ in ranges]
+    for pages in zip_longest(*sorter.pages(ranges), fillvalue=()):
+        for items, page in zip(found, pages, strict=True):
+            items += page
+    assert found == [[e for e in wanted if r.overlaps(e.key, e.key + b"\0")] for r in ranges]
+    assert sum(map(len, found)) == len(wanted)
+
+
 def test_memory_holds_a_small_part_of_the_items(monkeypatch):
     monkeypatch.setattr(sorting, "RUN_BYTES", 200_000)
     monkeypatch.setattr(sorted_runs, "BLOCK_BYTES", 10_000)
@@ -63,7 +81,7 @@ def test_memory_holds_a_small_part_of_the_items(monkeypatch):
     try:
         for _ in range(200):
             sorter.add(batch(rng, 10**6, sizes=(2_000,)))
-        count = sum(map(len, sorter.pages()))
+        count = sum(map(len, *sorter.pages([ALL_KEYS])))
         _, most = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
