@@ -66,7 +66,12 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
         )
         ask("CreateTable", **DEFINITION)
         for number in range(40):
-            item = {"pk": str(number % 8), "sk": str(number), "rank": "r", "text": "t" * number**2}
+            item = {
+                "pk": str(number % 8),
+                "sk": str(number),
+                "rank": "r",
+                "text": "t" * (number**3 // 40),
+            }
             ask("PutItem", TableName="large", Item={name: {"S": v} for name, v in item.items()})
         # The follower that no majority needs may be behind.
         assert world.run(
@@ -80,7 +85,7 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
             admin.post(lambda: tasks.append(admin.loop.create_task(job)))
             assert world.run(world.now + 10.0, lambda: are_all(estimated=True))
             world.run(world.now + 0.1)
-            estimates = sorted(each.item_count for each in parts(cluster.nodes[0]))
+            estimates = sorted(totals([each]) for each in parts(cluster.nodes[0]))
             for node in cluster.nodes:
                 node.end(machine=True)
         for node in cluster.nodes:
@@ -90,6 +95,6 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
         for node in cluster.nodes:
             assert totals(parts(node)) == whole
             counts = sorted(each.item_count for each in parts(node))
-            assert counts != estimates
+            assert sorted(totals([each]) for each in parts(node)) != estimates
             assert [count % 5 for count in counts] == [0, 0], "whole collections of five items"
             assert all(each.index_sizes[0] == each.item_count for each in parts(node))
