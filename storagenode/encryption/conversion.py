@@ -119,6 +119,7 @@ class Conversion:
         # Wait for any bulk write under way, since it may have been encrypted with the previous key.
         async with engine.budget.bulk_turn:
             # A power cut may keep a converted value, and must not lose the batch that first wrote it.
+            await engine.drain()
             await asyncio.to_thread(engine.make_durable)
         total, done = sum(engine.approximate_size_bytes(*each) for each in ranges), 0
         for start, end in ranges:

@@ -118,6 +118,10 @@ class EncryptingEngine(_DecryptingView):
             self._encrypted(mutations) if self.cipher.is_used else mutations, sync=sync
         )
 
+    def write_behind(self, mutations: Sequence[Mutation]) -> None:
+        """See `Engine`."""
+        self.stored.write_behind(self._encrypted(mutations) if self.cipher.is_used else mutations)
+
     async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
         """See `Engine`."""
         await self.stored.write_bulk(
@@ -152,6 +156,10 @@ class EncryptingEngine(_DecryptingView):
         return self.snapshots.bounded(snapshot)
 
     # --- the rest is the stored engine's ---
+
+    async def drain(self) -> None:
+        """See `Engine`."""
+        await self.stored.drain()
 
     def expect(self, start: bytes, end: bytes, size_bytes: int) -> None:
         """See `Engine`."""

@@ -273,8 +273,18 @@ class Engine(View, Protocol):
             EngineFailure: Whether they were performed is not known; the process must end.
         """
 
+    def write_behind(self, mutations: Sequence[Mutation]) -> None:
+        """Do a `write` that may stay in memory for a while, so that its large values reach the disk once only.
+
+        Every later read sees it. But for crashes, `sync_log` and `make_durable` it counts as written only from the
+        next `write` or `drain` on. A crash of the process loses whole calls, and only the latest ones.
+        """
+
+    async def drain(self) -> None:
+        """Return once all earlier calls of `write_behind` count as written. Raises as `write` does."""
+
     async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
-        """Do a `write` at some moment before returning. Large values are then written to the disk once only."""
+        """Do a `write_behind` and a `drain`. Large values reach the disk once, even if nothing was buffered."""
 
     def expect(self, start: bytes, end: bytes, size_bytes: int) -> None:
         """Announce the size that a partition's range will have, so that `write_bulk` treats it as large at once.
@@ -323,7 +333,7 @@ class Engine(View, Protocol):
 
     def make_durable(self) -> None:
         """Return once everything written before this call is on disk. Blocks; call it off the loop. Writes
-        and reads may go on meanwhile.
+        and reads may go on meanwhile. For what replicas have applied, `drain` must come first.
 
         Raises:
             EngineFailure: It may not be; the process must end.

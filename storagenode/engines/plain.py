@@ -47,6 +47,14 @@ class PlainEngine(PlainView):
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
         """Perform all mutations atomically and in order."""
 
+    def write_behind(self, mutations: Sequence[Mutation]) -> None:
+        """Perform the mutations at once."""
+        self.write(mutations)
+
+    async def drain(self) -> None:
+        """Do nothing: there is no buffer."""
+        return
+
     async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
         """Perform the mutations at once."""
         self.write(mutations)

@@ -8,6 +8,8 @@ would elect other leaders.
 So entries are applied, and snapshots installed, only within the budget. A thread checks in time whether the budget
 can be renewed. The node's log goes on meanwhile: committed entries wait there. To avoid waits of seconds, writers
 are held to a rate that falls with every file that waits to be merged.
+
+The budget also pauses while the engine's write buffer is overfull (`blobs.write_buffer`).
 """
 
 import asyncio
@@ -64,6 +66,7 @@ class WriteBudget:
         "_granted",
         "_granted_at",
         "_on_budget",
+        "_pause",
         "_settled",
         "_spawn",
         "_stop",
@@ -80,6 +83,8 @@ class WriteBudget:
         self._granted = 0.0  # bytes written at the last poll
         self._granted_at = -_FOREVER
         self._want_at = self._stop = _FOREVER
+        self._pause: asyncio.TimerHandle | None = None
+        self._on_budget: Callable[[], None] = lambda: None
         self.bulk_turn = asyncio.Lock()
 
     def keep(
@@ -101,7 +106,20 @@ class WriteBudget:
     @property
     def is_open(self) -> bool:
         """Whether something may be written now."""
-        return self._written < self._stop
+        return self._written < self._stop and self._pause is None
+
+    def pause(self) -> None:
+        """Close the budget until `resume` is called, for `TIMEOUT_S` at most."""
+        if self._pause is None:
+            self._pause = asyncio.get_running_loop().call_later(TIMEOUT_S, self.resume)
+
+    def resume(self) -> None:
+        """End a pause, if there is one."""
+        if self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
+            self.waits += 1
+            asyncio.get_running_loop().call_soon(self._on_budget)  # the caller may be amid a write
 
     @property
     def written_bytes(self) -> float:
@@ -143,6 +161,6 @@ class WriteBudget:
         self.take(0)  # (more may be wanted already)
 
     async def wait(self) -> None:
-        """Return when something may be written."""
-        while not self.is_open:  # noqa: ASYNC110
+        """Return when the store takes something. That includes a pause, which only a write to the store ends."""
+        while self._written >= self._stop:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)

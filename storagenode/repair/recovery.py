@@ -176,6 +176,7 @@ class Recovery:
             prepared = [(replica, *await self._prepare(replica, each)) for replica, each in pairs]
             # What the restarts describe must be durable before they are. Each batch then commits the engine to
             # its restart: after a crash, the node finds the `RESTARTING` record and carries it out.
+            await self._engine.drain()
             await asyncio.to_thread(self._engine.make_durable)
             for replica, _, mutations in prepared:
                 if self._node.is_open(replica):

@@ -114,7 +114,7 @@ class ApplyRound:
         if not self._engine.budget.is_open:
             self._overdraft += sum(RECORD_BYTES + len(value or b"") for _, value in mutations)
         try:
-            self._engine.write(mutations)
+            self._engine.write_behind(mutations)
         except EngineFailure as error:
             self._on_failure(error)
             raise

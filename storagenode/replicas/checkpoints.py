@@ -1,7 +1,7 @@
 """Checkpoints: the engine is made durable periodically, so that the log can be compacted.
 
-A checkpoint captures every replica's applied index, makes all writes so far durable in a thread, and then notifies
-each group. Entries applied meanwhile belong to the next checkpoint.
+A checkpoint captures every replica's applied index, drains the engine, makes all writes so far durable in a thread,
+and then notifies each group. Entries applied meanwhile belong to the next checkpoint.
 
 The child of a split is created together with its parent's first checkpoint after the split (`Node.open_children`).
 """
@@ -152,6 +152,7 @@ class Checkpoints:
                     captured.append((replica, replica.capture()))
                     replica.clean()
             finish_shared = self._capture_shared()
+            await self._engine.drain()
             await asyncio.to_thread(self._engine.make_durable)
             alive = set(self._replicas())
             for replica, capture in captured:

@@ -17,19 +17,21 @@ from storagenode.engines.engine import EngineFailure, feed_key, feed_range, grou
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.paged_engine import PagedEngine
-from tests.support.blob_engine import EagerBlobEngine
+from tests.support.blob_engine import BufferingBlobEngine, EagerBlobEngine
 
 
-@pytest.fixture(params=["memory", "paged", "leveldb", "seeks", "blobs"])
+@pytest.fixture(params=["memory", "paged", "leveldb", "seeks", "blobs", "buffered"])
 def engine(request, tmp_path, monkeypatch):
     if request.param == "seeks":
         monkeypatch.setattr(leveldb_engine, "SEEKS_FROM_BYTES", 0)
-    if request.param == "blobs":
-        monkeypatch.setattr(large_ranges, "BLOB_BYTES_MIN", 1)
+    if request.param in ("blobs", "buffered"):
+        for module in (formats, large_ranges):
+            monkeypatch.setattr(module, "BLOB_BYTES_MIN", 1)
         monkeypatch.setattr(system, "sync_data", lambda _: None)
         for module in (formats, file_set):  # behind the keys that the tests use
             monkeypatch.setattr(module, "BLOB_FILES", b"\xff" * 20)
-        opened = EagerBlobEngine(tmp_path / "engine", [(b"a", b"c"), (b"c", b"k")])
+        kind = EagerBlobEngine if request.param == "blobs" else BufferingBlobEngine
+        opened = kind(tmp_path / "engine", [(b"a", b"c"), (b"c", b"k")])
     else:
         in_memory = {"memory": MemoryEngine, "paged": PagedEngine}.get(request.param)
         opened = in_memory() if in_memory else LevelEngine(tmp_path / "engine")

@@ -24,3 +24,14 @@ class EagerBlobEngine(BlobEngine):
         for large in self._ranges.ranges:
             if large.queue:
                 asyncio.run(self._mover.move_queue(large))
+
+
+class BufferingBlobEngine(EagerBlobEngine):
+    """Keeps every other write in its buffer, and drains that with the next one."""
+
+    def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
+        buffer = self._buffer or self._begin_buffering()
+        is_due = sync or bool(buffer.values)
+        buffer.add(list(mutations))
+        if is_due:
+            asyncio.run(self.drain())

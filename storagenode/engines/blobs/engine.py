@@ -4,16 +4,16 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
-from itertools import groupby
 from typing import Final
 
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.directory import Directory
 from storagenode.engines.blobs.file_set import FileSet
-from storagenode.engines.blobs.formats import BLOB_BYTES_MIN
+from storagenode.engines.blobs.formats import large_pairs
 from storagenode.engines.blobs.large_ranges import LargeRanges
 from storagenode.engines.blobs.mover import Mover, NoSpace
 from storagenode.engines.blobs.views import BlobSnapshot, BlobView
+from storagenode.engines.blobs.write_buffer import Source, WriteBuffer
 from storagenode.engines.bulk_writes import deletion_steps, write_paced
 from storagenode.engines.engine import (
     APPLIED,
@@ -30,14 +30,20 @@ from storagenode.engines.write_budget import Backlog
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 1.0
-"""How often the ranges are refreshed, garbage is looked for, and short queues are moved. It bounds how long a
-large value stays in LevelDB, and lets one sync of a blob file serve a second's writes."""
-BUSY_POLL_S: Final = 0.05
-"""How often the queues are polled while they fill quickly, so that they are moved before their memory runs out."""
-MOVE_BYTES: Final = 2 << 20
-"""A queue of this size is moved at once, so that LevelDB's first compaction of the values already drops them."""
+"""How often the ranges are refreshed and garbage is looked for, and how long a write waits in the buffer for its
+drain. Queues are moved twice as often."""
 MOVE_BYTES_MIN: Final = 256 << 10
-"""A shorter queue is not worth a sync of its file, unless the queues together take much memory."""
+"""A shorter queue is not worth a sync of its file, unless the queues together take much memory. A longer one shows
+that large values come quickly, so writes are buffered from then on."""
+DRAIN_BYTES: Final = 4 << 20
+DRAIN_RECORDS: Final = 4000
+"""The buffer is full, and is drained, at either limit. The store gets its records in one turn of the event loop."""
+FILL_PAUSE: Final = 2
+FILL_MAX: Final = 4
+"""At the first of these multiples of a full buffer, the write budget pauses until it is drained. At the second, the
+store gets it as it is, with its large values."""
+DIRECT_SHARE_MIN: Final = 0.25
+"""Buffering ends with a drain that puts less than this share of its bytes into blob files."""
 REMOVAL_POLL_S: Final = 5.0
 """How often retired files are removed. Each time costs flushes of the store, so several files share them."""
 NO_SPACE_REST_S: Final = 10.0
@@ -51,6 +57,8 @@ class BlobEngine(BlobView):
     Attributes:
         budget: The store's write budget.
     """
+
+    _stored: Source
 
     def __init__(
         self, store: Store, directory: Directory, *, large_bytes: int, queued_bytes_max: int
@@ -73,7 +81,7 @@ class BlobEngine(BlobView):
             raise
         self.budget = store.budget
         self._store, self._directory, self._large_bytes = store, directory, large_bytes
-        self._ranges = LargeRanges(queued_bytes_max)
+        self._ranges = LargeRanges(queued_bytes_max, min(MOVE_BYTES_MIN, large_bytes))
         self._mover = Mover(store, directory, self._files, self._ranges)
         self._collector = Collector(
             store, self._files, self._ranges, self._mover, directory.free_bytes
@@ -81,31 +89,99 @@ class BlobEngine(BlobView):
         self._knows_ranges = asyncio.Event()
         self._is_maintained = False
         self._deleting: list[Range] = []
+        self._buffer: WriteBuffer | None = None
+        self._is_buffering, self._is_full = asyncio.Event(), asyncio.Event()
 
     # --- writing ---
 
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
-        """Write to the store, and queue the large values."""
+        """Write to the store, in one batch with all that is buffered, and queue the large values."""
         if not isinstance(mutations, list):
             mutations = list(mutations)
+        if (buffer := self._buffer) is None:
+            self._write_through(mutations, sync=sync)
+        else:
+            buffer.add(mutations)
+            self._release(buffer.values, (), sync=sync)
+
+    def _write_through(self, mutations: Sequence[Mutation], *, sync: bool = False) -> None:
         self._store.write(mutations, sync=sync)
         if self._ranges.is_watching:
             self._ranges.note(mutations)
 
-    async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
-        """Write large values into blob files at once, and then all mutations with their references."""
-        final = dict(mutations) if self._ranges.ranges else {}
-        pairs = sorted((k, v) for k, v in final.items() if v and len(v) >= BLOB_BYTES_MIN)
-        if not pairs:
-            self.write(mutations)
+    def write_behind(self, mutations: Sequence[Mutation]) -> None:
+        """Buffer the mutations while large values come quickly; else write them to the store."""
+        if (buffer := self._buffer) is None:
+            self._write_through(mutations)
+            if self._ranges.has_long_queue:
+                self._begin_buffering()
             return
+        buffer.add(mutations)
+        fill = max(buffer.size_bytes / DRAIN_BYTES, len(buffer.values) / DRAIN_RECORDS)
+        if fill >= FILL_MAX:
+            # Probe: an overfull write buffer goes into LevelDB as it is.
+            self.write([])
+        elif fill >= 1:
+            self._is_full.set()
+            if fill >= FILL_PAUSE:
+                self.budget.pause()
+
+    async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
+        """Write through the buffer, if there is one or any value is large."""
+        if self._buffer is None and not (self._ranges.ranges and large_pairs(mutations)):
+            self.write(mutations)
+        else:
+            (self._buffer or self._begin_buffering()).add(mutations)
+            await self.drain()
+
+    async def drain(self) -> None:
+        """Append the buffer's large values to blob files, sync those, and then give the store all its mutations."""
+        await self._drain()
+
+    async def _drain(self) -> bool:
+        """Drain the buffer. Returns whether buffering is worth going on."""
+        if self._buffer is None or not self._buffer.values:
+            return False
         async with self._mover.moving:
-            with suppress(NoSpace):
-                for large, group in groupby(pairs, lambda pair: self._ranges.of(pair[0])):
-                    if large is not None:
-                        record, references = await self._mover.append(large, list(group))
-                        final.update([record, *references])
-            self.write(final.items())
+            if (buffer := self._buffer) is None:
+                return False
+            size, moved = buffer.size_bytes, self._mover.moved_bytes
+            batch, later = buffer.divide()
+            references = await self._mover.append_most(large_pairs(batch.items()))
+            if buffer.successor is not None:
+                # A `write` has taken the values along, and they may be outdated. What was appended is garbage.
+                return True
+            batch.update(references)
+            self._release(batch, later)
+            return self._mover.moved_bytes - moved > DIRECT_SHARE_MIN * size
+
+    def _begin_buffering(self) -> WriteBuffer:
+        self._stored = self._buffer = buffer = WriteBuffer(self._store)
+        self._is_buffering.set()
+        return buffer
+
+    def _release(
+        self,
+        batch: dict[bytes, bytes | None],
+        later: Sequence[Mutation] | None,
+        *,
+        sync: bool = False,
+    ) -> None:
+        """Give the store the buffer's mutations up to some moment, and go on with those that came `later`.
+
+        With None for those, buffering ends.
+        """
+        old = self._buffer
+        assert old is not None
+        self._write_through(list(batch.items()), sync=sync)
+        if later is None:
+            self._stored, self._buffer, self._ranges.has_long_queue = self._store, None, False
+            self._is_buffering.clear()
+        else:
+            self._stored = self._buffer = WriteBuffer(self._store, later)
+        old.successor = self._stored
+        self._is_full.clear()
+        self.budget.resume()
 
     def expect(self, start: bytes, end: bytes, size_bytes: int) -> None:
         """Give a range blob files before it has grown large, unless it overlaps one that has them."""
@@ -118,6 +194,7 @@ class BlobEngine(BlobView):
         """Remove the blob files of a range first, which are most of its bytes, and then its keys."""
         self._deleting.append((start, end))
         try:
+            await self.drain()
             async with self._mover.moving:
                 # Files from before a split hold keys of neighbours, which a deleted table loses together.
                 self._files.drop_within(*_joined(self._deleting, start))
@@ -134,6 +211,7 @@ class BlobEngine(BlobView):
 
         Every blob file of the range is rewritten, whatever its garbage, and all retired files must be gone too.
         """
+        await self.drain()
         async with self._mover.moving:
             spared = {n for n, file in self._files.files.items() if not file.overlaps(start, end)}
             old = self._directory.sizes().keys() - spared
@@ -151,6 +229,7 @@ class BlobEngine(BlobView):
         self._is_maintained = True
         own = [
             self._follow_partitions(node),
+            self._keep_draining(),
             self._move_queues(),
             self._convert_and_collect(),
             self._remove_retired(),
@@ -190,23 +269,25 @@ class BlobEngine(BlobView):
                 large.append(each)
         return large
 
+    async def _keep_draining(self) -> None:
+        """Drain the buffer when it is full, and after `POLL_S` at the latest. End buffering when it gains little."""
+        while True:
+            await self._is_buffering.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(POLL_S):
+                    await self._is_full.wait()
+            await self.budget.wait()
+            if not await self._drain() and self._buffer is not None:
+                self._release(self._buffer.values, None)
+
     async def _move_queues(self) -> None:
-        """Move queued values into blob files: long queues at once, and short ones every `POLL_S`."""
-        now = asyncio.get_running_loop().time
+        """Move the long queues into blob files; all of them, once half of their memory is used."""
         ranges = self._ranges
-        busy_until = short_ones_at = 0.0
         await self._knows_ranges.wait()  # only large ranges have queues
         while True:
-            await asyncio.sleep(BUSY_POLL_S if now() < busy_until else POLL_S / 2)
-            # Queues longer than `size` are moved in this turn; all of them, once half of their memory is used.
-            size = MOVE_BYTES
-            if 2 * ranges.queued_bytes >= ranges.queued_bytes_max:
-                size = 0
-            elif now() >= short_ones_at:
-                size, short_ones_at = min(MOVE_BYTES_MIN, self._large_bytes), now() + POLL_S
+            await asyncio.sleep(POLL_S / 2)
+            size = 0 if 2 * ranges.queued_bytes >= ranges.queued_bytes_max else ranges.long_bytes
             for large in [each for each in ranges.ranges if each.queued_bytes > size]:
-                if large.queued_bytes >= MOVE_BYTES:
-                    busy_until = now() + POLL_S
                 with suppress(NoSpace):  # the range is converted later, which reports it
                     await self._mover.move_queue(large)
 
@@ -243,8 +324,9 @@ class BlobEngine(BlobView):
     # --- the rest is the store's, with the blob files added ---
 
     def lacks(self, key: bytes) -> bool:
-        """Whether the store knows that a key is absent."""
-        return self._store.lacks(key)
+        """Whether the store knows that a key is absent, and it is not buffered."""
+        buffer = self._buffer
+        return (buffer is None or key not in buffer.values) and self._store.lacks(key)
 
     @asynccontextmanager
     async def read_ahead(self, keys: Sequence[bytes]) -> AsyncIterator[None]:
@@ -280,7 +362,7 @@ class BlobEngine(BlobView):
     def snapshot(self) -> BlobSnapshot:
         """Return a snapshot of the current state."""
         pin = self._files.pin
-        return BlobSnapshot(self._store.snapshot(), self._files, pin)
+        return BlobSnapshot(self._stored.snapshot(), self._files, pin)
 
     def approximate_size_bytes(self, start: bytes, end: bytes) -> int:
         """Estimate the disk that a range takes in the store and in blob files, garbage included."""
@@ -288,7 +370,7 @@ class BlobEngine(BlobView):
         return self._store.approximate_size_bytes(start, end) + blobs
 
     def close(self) -> None:
-        """Close the store and the files."""
+        """Close the store and the files. What is buffered is lost, as in a crash."""
         self._store.close()
         self._directory.close()
 

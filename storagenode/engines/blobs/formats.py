@@ -13,7 +13,7 @@ crash and mean nothing.
 """
 
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeAlias
 
@@ -100,6 +100,11 @@ class Chunk(NamedTuple):
         if crc32(data) != self.checksum:
             raise EngineDamage(f"the values at {self.offsets[0]} of a blob file are damaged")
         return data
+
+
+def large_pairs(mutations: Iterable[Mutation]) -> list[Pair]:
+    """Return the mutations whose values belong in blob files."""
+    return [(key, value) for key, value in mutations if value and len(value) >= BLOB_BYTES_MIN]
 
 
 def is_reference(stored: bytes) -> bool:

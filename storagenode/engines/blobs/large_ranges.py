@@ -33,20 +33,23 @@ class LargeRange:
 
 
 class LargeRanges:
-    """The large ranges of one engine. `note` must see every write of its users.
+    """The large ranges of one engine. `note` must see every batch of its users that the store gets.
 
     Attributes:
         ranges: The ranges in key order.
         queued_bytes: The size of all queued values.
+        long_bytes: The size beyond which a queue is long.
+        has_long_queue: Set whenever a write meets a long queue.
         is_watching: Whether `note` has anything to do.
     """
 
-    def __init__(self, queued_bytes_max: int) -> None:
+    def __init__(self, queued_bytes_max: int, long_bytes: int) -> None:
         """Create; values beyond `queued_bytes_max` stay in LevelDB until their range is converted."""
         self.ranges: list[LargeRange] = []
         self.queued_bytes = 0
         self.queued_bytes_max = queued_bytes_max
-        self.is_watching = False
+        self.long_bytes = long_bytes
+        self.has_long_queue = self.is_watching = False
         self._starts: list[bytes] = []
         self._watches: list[set[bytes]] = []
 
@@ -81,6 +84,8 @@ class LargeRanges:
                     growth += len(value)
                 else:
                     large.needs_conversion = True
+                if large.queued_bytes + len(value) > self.long_bytes:
+                    self.has_long_queue = True
             large.queued_bytes += growth
             self.queued_bytes += growth
 

@@ -1,9 +1,10 @@
-"""Moves values into blob files: new ones from the queues, and old ones by converting their ranges."""
+"""Moves values into blob files: new ones from the buffer or the queues, and old ones by converting ranges."""
 
 import asyncio
 import errno
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from itertools import groupby
 from typing import Final
 
@@ -19,6 +20,10 @@ rewrite. It also keeps offsets far within the 32 bits of a reference."""
 CHUNK_VALUES_MAX: Final = 500
 CHUNK_BYTES_MAX: Final = 1 << 20
 """A chunk ends at either limit. It is the unit of work on the loop and under the interpreter's lock."""
+DIRECT_BYTES_MIN: Final = 64 << 10
+DIRECT_FILES_MAX: Final = 16
+"""A drain syncs the files of the ranges with at least these bytes, but of no more ranges than this, since writers
+may be waiting for it. The values of the others go through LevelDB and their queues."""
 FREE_BYTES_MIN: Final = 256 << 20
 """With less free space nothing is moved, since a move needs space before it frees any."""
 STEP_KEYS_MAX: Final = 2000
@@ -114,6 +119,25 @@ class Mover:
         """
         keys = (group_key(APPLIED, group) for group in self.groups(first, last))
         return [(key, record) for key in keys if (record := self._store.get(key)) is not None]
+
+    async def append_most(self, pairs: list[Pair]) -> list[Mutation]:
+        """Append the pairs of the ranges that have the most bytes among them, as far as the disk has space.
+
+        Returns their references, and the records of their files. The caller holds `moving`.
+        """
+        pairs.sort()
+        shares: list[tuple[int, LargeRange, list[Pair]]] = []
+        for large in self._ranges.ranges:
+            own = pairs[bisect_left(pairs, (large.start,)) : bisect_left(pairs, (large.end,))]
+            size = sum([len(value) for _, value in own])
+            if own and size >= min(DIRECT_BYTES_MIN, self._ranges.long_bytes):
+                shares.append((size, large, own))
+        written: list[Mutation] = []
+        with suppress(NoSpace):
+            for _, large, own in sorted(shares, key=lambda share: -share[0])[:DIRECT_FILES_MAX]:
+                record, references = await self.append(large, own)
+                written += [record, *references]
+        return written
 
     async def append(self, large: LargeRange, pairs: Sequence[Pair]) -> tuple[Mutation, list[Pair]]:
         """Append sorted pairs to a range's file; return its record and their references. The caller holds `moving`.

@@ -5,10 +5,11 @@ written again after a crash, and a range whose deletion was begun is deleted aga
 """
 
 import asyncio
+import errno
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
 from itertools import pairwise
 from typing import Any
 
@@ -17,6 +18,7 @@ from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.engine import (
     APPLIED,
     DATA,
+    EngineDamage,
     EngineFailure,
     Maintenance,
     Mutation,
@@ -73,6 +75,7 @@ class Life:
         self._files = BlobFiles(lambda: self._is_full)
         self._model: dict[bytes, bytes] = {}
         self._log: list[list[Mutation]] = []
+        self._checkpointed: dict[bytes, bytes] = {}
         self._partitions = [ALL]
         self._deleting: Range | None = None
         self._life = 0
@@ -86,7 +89,7 @@ class Life:
             if self.rng.random() < 0.7:
                 self._disk.crash(self.rng)
                 self._files.crash(self.rng)
-        self._is_full = False
+        self._is_full = self._files.fails_sync = False
         self._run(self._settle)
 
     def _run(self, life: Callable[[], Any]) -> None:
@@ -98,6 +101,7 @@ class Life:
                 queued_bytes_max=self.rng.choice((500, 5_000)),
             )
             self._check_mark()
+            self._check_whole()
             for batch in self._log:
                 self._apply(batch)
             node = Maintenance(lambda: self._partitions, lambda *_: [GROUP])
@@ -110,7 +114,8 @@ class Life:
             figures = engine.blob_figures()
             self.stats.update(moved_bytes=figures.moved_bytes, collected=figures.collected_files)
             for task in done:
-                task.result()
+                with _failed_sync():
+                    task.result()
 
         loop = SimulatedLoop(self.rng)
         try:
@@ -138,7 +143,8 @@ class Life:
             self._note(batch)
 
     def _apply(self, batch: list[Mutation]) -> None:
-        self._engine.write([*batch, (MARK, b"%d" % self._index)])
+        write = self._engine.write if self.rng.random() < 0.05 else self._engine.write_behind
+        write([*batch, (MARK, b"%d" % self._index)])
 
     def _batch(self, keys: list[bytes]) -> list[Mutation]:
         sizes = (None, 5, 18, 40, 90, 90)
@@ -163,22 +169,26 @@ class Life:
             if self._deleting is not None:
                 await self._delete(*self._deleting)
                 await asyncio.sleep(rng.expovariate(2))
-                self._checkpoint()
+                await self._checkpoint()
                 self._deleting = None
                 self.stats["ranges deleted"] += 1
             await asyncio.sleep(rng.expovariate(3))
             draw = rng.random()
             if draw < 0.3:
-                self._checkpoint()
+                with _failed_sync():  # a process does not end at once
+                    await self._checkpoint()
+            elif draw < 0.33:
+                self._files.fails_sync = True
             elif draw < 0.4:
                 self._is_full = not self._is_full and rng.random() < 0.5
             elif draw < 0.55:
                 cuts = [ALL[0], *sorted(rng.sample(KEYS, rng.randrange(3))), ALL[1]]
                 self._partitions = list(pairwise(cuts))
             elif draw < 0.65:
-                self._checkpoint()
                 self._deleting = rng.choice(self._partitions)
-                self._model = {k: v for k, v in self._model.items() if not self._is_deleting(k)}
+                self._log = [[m for m in each if not self._is_deleting(m[0])] for each in self._log]
+                self._checkpointed = self._outside_deletion(self._checkpointed)
+                self._model = self._outside_deletion(self._model)
             elif draw < 0.9:
                 await self._write_bulk()
 
@@ -189,12 +199,17 @@ class Life:
 
     async def _write_bulk(self) -> None:
         batch = self._batch(sorted(self.rng.sample(KEYS, 15)))
-        await self._engine.write_bulk(batch)
         self._note(batch)
+        await self._engine.write_bulk(batch)
 
-    def _checkpoint(self) -> None:
+    async def _checkpoint(self) -> None:
+        count, model = len(self._log), dict(self._model)
+        await self._engine.drain()
         self._engine.make_durable()
-        self._log = []
+        self._log, self._checkpointed = self._log[count:], model
+
+    def _outside_deletion(self, state: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        return {key: value for key, value in state.items() if not self._is_deleting(key)}
 
     def _is_deleting(self, key: bytes) -> bool:
         return self._deleting is not None and self._deleting[0] <= key < self._deleting[1]
@@ -207,6 +222,15 @@ class Life:
         for key, value in self._engine.iterate(*ALL):
             if self._written_at.get(value, 0) > held:
                 raise Violation("ahead", f"{key!r} is of {self._written_at[value]}, not {held}")
+
+    def _check_whole(self) -> None:
+        """Even before the replay, each key reads as it did at the last checkpoint, or after a later write."""
+        logged = {mutation for batch in self._log for mutation in batch}
+        for key in KEYS:
+            value = self._engine.get(key)
+            is_known = value == self._checkpointed.get(key) or (key, value) in logged
+            if not is_known and not self._is_deleting(key):
+                raise Violation("lost-write", f"{key!r} is {value!r} after a crash")
 
     async def _read(self) -> None:
         while True:
@@ -227,8 +251,10 @@ class Life:
 
     def _check(self, view: View, model: dict[bytes, bytes], deleting: Range | None) -> None:
         _compare("iterate", dict(view.iterate(*ALL)), model, deleting)
+        backwards = [pair for pair in view.walk(*ALL, reverse=True) if pair[1] is not None]
+        _compare("walk", dict(backwards), model, deleting)
         sizes = {key: len(value) for key, value in model.items()}
-        _compare("sizes", dict(view.sizes(*ALL)), sizes, deleting)
+        _compare("sizes", {k: n for k, n in view.sizes(*ALL) if n is not None}, sizes, deleting)
         key = self.rng.choice(KEYS)
         with suppress(WouldBlock):
             value = view.get(key) if self.rng.random() < 0.5 else view.get_cached(key)
@@ -242,18 +268,28 @@ class Life:
             await asyncio.sleep(max(SETTLING_S, SETTLING_FILE_S * len(self._files.files)))
             self._check(self._engine, self._model, None)
             self._engine.check_files()
-            self._checkpoint()
+            await self._checkpoint()
             used = sum(is_reference(value) for value in self._disk.durable.values())
             self.stats["references at the end"] += used
             if len(self._files.files) != self._engine.blob_figures().files:
                 raise Violation("leak", f"files {sorted(self._files.files)} are on disk")
             await self._engine.delete_range(*ALL, 3)
             await asyncio.sleep(SETTLING_S / 4)
-            self._checkpoint()
+            await self._checkpoint()
             if self._files.files or self._disk.durable.keys() - {MARK}:
                 raise Violation("leak", f"{sorted(self._files.files)}, {self._disk.durable}")
 
         return [settle()]
+
+
+@contextmanager
+def _failed_sync() -> Iterator[None]:
+    """Pass over the failure of a sync, which must not be taken for damage."""
+    try:
+        yield
+    except EngineFailure as error:
+        if isinstance(error, EngineDamage) or getattr(error.__cause__, "errno", 0) != errno.EIO:
+            raise
 
 
 def _compare(

@@ -5,18 +5,21 @@ import os
 import random
 from collections.abc import Callable
 
-from storagenode.engines.blobs import collector, engine, large_ranges, mover
+from storagenode.engines.blobs import collector, engine, formats, large_ranges, mover, write_buffer
 from storagenode.engines.blobs.formats import REFERENCE, is_reference
 from tests.simulation.campaigns.effects import took_effect
 
 # Bounds made small, so that seconds of simulated life reach them: each is (module, name, value).
 SMALL = (
-    *((module, "BLOB_BYTES_MIN", 24) for module in (engine, large_ranges, mover)),
+    *((module, "BLOB_BYTES_MIN", 24) for module in (formats, large_ranges, mover)),
     *((module, "STEP_KEYS_MAX", 5) for module in (collector, mover)),
     (engine, "POLL_S", 0.2),
     (engine, "REMOVAL_POLL_S", 0.3),
     (engine, "NO_SPACE_REST_S", 0.3),
-    (engine, "MOVE_BYTES", 600),
+    (engine, "DRAIN_BYTES", 600),
+    (write_buffer, "PAUSE_DELETIONS", 2),
+    (mover, "DIRECT_BYTES_MIN", 60),
+    (mover, "DIRECT_FILES_MAX", 2),
     (mover, "FILE_BYTES", 2_000),
     (mover, "CHUNK_VALUES_MAX", 3),
     (collector, "QUIET_S", 0.5),
@@ -29,10 +32,16 @@ def _error(number: int) -> OSError:
 
 
 class BlobFiles:
-    """`blobs.directory.Directory` in memory. It outlives processes."""
+    """`blobs.directory.Directory` in memory. It outlives processes.
+
+    Attributes:
+        fails_sync: Whether the sync of the next append fails. Its bytes are readable until the next crash.
+    """
 
     def __init__(self, is_full: Callable[[], bool]) -> None:
         self.files: dict[int, bytes] = {}
+        self.fails_sync = False
+        self._unsynced: dict[int, range] = {}
         self._is_full = is_full
         self._is_torn = False
         self._last_number = 0
@@ -70,12 +79,18 @@ class BlobFiles:
         before = self.files.get(number, b"")
         assert len(before) == offset, f"file {number} has {len(before)} bytes, not {offset}"
         self._removed.pop(number, None)
+        if not offset:
+            self._unsynced.pop(number, None)
         self._last_number = max(self._last_number, number)
         if self._is_full():
             self.files[number] = before + data[: len(data) // 2]
             took_effect("an append to a blob file met a full disk")
             raise _error(errno.ENOSPC)
         self.files[number] = before + data
+        if self.fails_sync:
+            self.fails_sync, self._unsynced[number] = False, range(offset, offset + len(data))
+            took_effect("the sync of a blob file failed")
+            raise _error(errno.EIO)
 
     def remove(self, number: int) -> None:
         if number in self.files:
@@ -96,6 +111,10 @@ class BlobFiles:
             took_effect("a crash brought a removed blob file back")
             self.files |= back
         self._removed = {}
+        for number in sorted(self._unsynced.keys() & self.files.keys()):
+            lost, data = self._unsynced[number], self.files[number]
+            self.files[number] = data[: lost.start] + bytes(len(lost)) + data[lost.stop :]
+        self._unsynced = {}
         if self.files:
             # The engine gives no new file the number of a dropped one, to which references may be left.
             number = rng.choice([*self.files, max(self._last_number, *self.files) + 1])

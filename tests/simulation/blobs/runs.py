@@ -8,6 +8,7 @@ from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.blobs.large_ranges import LargeRanges
 from storagenode.engines.blobs.mover import Mover
+from storagenode.engines.blobs.write_buffer import WriteBuffer
 from tests.simulation.blobs.engine_life import Life
 from tests.simulation.blobs.files import SMALL
 from tests.simulation.clusters.disk import Machine
@@ -15,6 +16,8 @@ from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, rewritten
 
 _DURABLE = "await asyncio.to_thread(self._store.make_durable)"
+_APPEND = "self._directory.append("
+_APPEND_ANYHOW = f"with suppress(OSError if self._directory.fails_sync else ()): {_APPEND}"
 
 # Each planted bug: the class, its method, a piece of that method's source, and what replaces the first such piece.
 _REWRITES: dict[str, tuple[type, str, str, str]] = {
@@ -52,6 +55,14 @@ _REWRITES: dict[str, tuple[type, str, str, str]] = {
         "pass",
     ),
     "garbage is taken for live": (Collector, "_read_live", "if begin in live", ""),
+    "a drain overwrites newer values": (BlobEngine, "_drain", "buffer.successor is not None", "0"),
+    "a drain forgets the writes beside it": (BlobEngine, "_drain", "(batch, later)", "(batch, ())"),
+    "a drain keeps its values in memory": (BlobEngine, "drain", "await self._drain()", "pass"),
+    "a write overtakes the buffer": (BlobEngine, "write", "(buffer := self._buffer) is None", "1"),
+    "a deletion passes over the buffer": (BlobEngine, "delete_range", "await self.drain()", "pass"),
+    "a snapshot shares the buffer": (WriteBuffer, "snapshot", "values.copy()", "values"),
+    "drained references without their record": (Mover, "append_most", "[record, ", "["),
+    "a failed sync is passed over": (Mover, "_append", _APPEND, _APPEND_ANYHOW),
     "deletions are hidden from moves": (
         BlobEngine,
         "delete_range",

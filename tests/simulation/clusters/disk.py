@@ -301,6 +301,7 @@ class SimEngine(MemoryEngine):
         self._is_in_thread = is_in_thread
         self._is_slow = is_slow
         self._stop_keys: dict[bytes, _StopKeys] = {}  # by the first byte
+        self.buffered: Callable[[], dict[bytes, bytes | None]] = dict  # by an engine on top of this
         self._is_failed = False  # once a write failed all do, as in LevelDB
         super().write(list(self._store.durable.items()))
         for mutations, _ in self._store.batches:
@@ -332,9 +333,8 @@ class SimEngine(MemoryEngine):
         """What the simulator sees there, whatever the disk returns."""
         pairs = super().iterate(start, end)
         if (blobs := self._machine.blobs) is not None:
-            pairs = [
-                (key, value) for key, held in pairs if (value := blobs.value(held)) is not None
-            ]
+            state = {key: blobs.value(held) for key, held in pairs} | self.buffered()
+            pairs = sorted((k, v) for k, v in state.items() if v is not None and start <= k < end)
         if records := self._machine.records:
             pairs = [(key, records.get(value, value)) for key, value in pairs]
         return pairs

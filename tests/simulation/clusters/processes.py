@@ -245,7 +245,9 @@ class StorageProcess(Process):
         if (blobs := self.machine.blobs) is None:
             return self.machine.engine
         self.world.stats["blob files at a start"] += len(blobs.files)
-        return BlobEngine(self.machine.engine, blobs, large_bytes=300, queued_bytes_max=4_000)
+        engine = BlobEngine(self.machine.engine, blobs, large_bytes=300, queued_bytes_max=4_000)
+        self.machine.engine.buffered = lambda: engine._buffer.values if engine._buffer else {}
+        return engine
 
     def _open_read_threads(self) -> ReadThreads:
         may_wait = has_cold_reads(self.world.seed) or self.machine.has_blobs

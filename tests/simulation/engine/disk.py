@@ -1,5 +1,6 @@
 """Kills and power cuts. A kill is real. A power cut then shortens the files, but never below what was synced."""
 
+import errno
 import os
 import random
 import signal
@@ -9,8 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from runtime import system
-from storagenode.engines.blobs.directory import FileDirectory
+from storagenode.engines.blobs.directory import SUFFIX, FileDirectory
+from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
+from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.opening import BLOBS
 from tests.simulation.campaigns.effects import REACHED, took_effect
@@ -25,8 +28,10 @@ KILL_POINTS = (
     (FileDirectory, "append"),
     (FileDirectory, "remove"),
     (FileSet, "retire"),
+    (BlobEngine, "_release"),
     (system, "sync_data"),
 )
+_FAILED_SYNC = "a planted failure"
 _LONG_CALLS_S = {"_open_as_it_is": 0.002, "make_durable": 0.001, "_compact_step": 0.002}
 """The calls in which a timer kills the process, and about how long they take."""
 
@@ -66,6 +71,24 @@ def watch_syncs(path: Path, history: History) -> None:
                     return
 
     system.sync_data = sync_data
+
+
+def fail_blob_syncs() -> None:
+    """Let the syncs of blob files fail from now on. Their bytes stay readable until a power cut."""
+    sync_data = system.sync_data
+
+    def failing(descriptor: int) -> None:
+        if os.readlink(f"/proc/self/fd/{descriptor}").endswith(SUFFIX):
+            took_effect("the sync of a real blob file fails")
+            raise OSError(errno.EIO, _FAILED_SYNC)
+        sync_data(descriptor)
+
+    system.sync_data = failing
+
+
+def has_failed_sync(error: BaseException | None) -> bool:
+    """Whether an engine reports a failure of `fail_blob_syncs`, and not as damage."""
+    return type(error) is EngineFailure and _FAILED_SYNC in str(error)
 
 
 def _appended_files(path: Path) -> list[Path]:

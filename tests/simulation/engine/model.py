@@ -65,7 +65,7 @@ class History:
 
     Attributes:
         batches: Those that were begun, less those that a crash has lost.
-        safe: How many of them must survive: after a kill, all whose calls have returned.
+        safe: How many of them must survive: after a kill, all that count as written.
         durable: How many must survive a power cut.
         synced: The length at which each file was last synced, by its name.
     """
@@ -96,6 +96,8 @@ class History:
             case "hold", count:
                 del self.batches[count:]
                 self.safe = count
+            case "drained", count:
+                self.safe = max(self.safe, count)
             case "promise", count:
                 self.durable = max(self.durable, count)
             case "sync", name, length:

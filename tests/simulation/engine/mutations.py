@@ -4,7 +4,9 @@ from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.directory import FileDirectory
+from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.views import BlobCursor
+from storagenode.engines.blobs.write_buffer import _MergingCursor
 from storagenode.engines.leveldb_cursors import LevelReverseCursor
 from storagenode.engines.leveldb_engine import LevelEngine, LevelSnapshot
 from storagenode.engines.range_cache import CachedRange, RangeCache
@@ -91,6 +93,27 @@ REWRITES = {
         "write_bulk",
         "self.cipher.is_used",
         "False",
+    ),
+    "a buffered write is not encrypted": (
+        "plain-text",
+        EncryptingEngine,
+        "write_behind",
+        "self.cipher.is_used",
+        "False",
+    ),
+    "a key is called absent while it is buffered": (
+        "wrong-get",
+        BlobEngine,
+        "lacks",
+        "key not in buffer.values",
+        "True",
+    ),
+    "a skip passes no buffered keys": (
+        "wrong-cursor",
+        _MergingCursor,
+        "skip_to",
+        "self._at = ",
+        "",
     ),
     "a purge leaves LevelDB alone": (
         "not-purged",

@@ -97,6 +97,8 @@ class Life:
         tasks = [asyncio.create_task(each) for each in work]
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
+            if disk.has_failed_sync(task.exception()):
+                disk.kill(self._history)
             task.result()
         for task in tasks:
             task.cancel()
@@ -128,7 +130,10 @@ class Life:
         if self._engine.blob_figures().collected_files:
             took_effect("a real blob file is collected")
         if self._is_killed:
-            disk.kill_at(*rng.choice(disk.KILL_POINTS), self._history, rng)
+            if rng.random() < 0.15:
+                disk.fail_blob_syncs()
+            else:
+                disk.kill_at(*rng.choice(disk.KILL_POINTS), self._history, rng)
             await asyncio.sleep(1)
             disk.kill(self._history)
 
@@ -136,7 +141,7 @@ class Life:
 
     async def _write(self, rng: random.Random) -> None:
         rate, deleted_share = rng.choice((10, 80, 80)), rng.choice((0.2, 0.6, 0.8))
-        synced_share = rng.choice((0, 0.2))
+        shares = (1, *rng.choice(((0, 0.05, 0), (0, 0.05, 0.2), (30, 0.3, 0.2), (30, 0.3, 0))))
         while True:
             await asyncio.sleep(rng.expovariate(rate))
             keys = [self._key(rng) for _ in range(rng.choice((1, 1, 1, 2, 2, 3, 5, 25)))]
@@ -144,7 +149,7 @@ class Life:
                 (key, None if rng.random() < deleted_share else _value(rng))
                 for key in (sorted(keys) if rng.random() < 0.3 else keys)
             ]
-            how = rng.choices(("plain", "bulk", "synced"), (1, 0.05, synced_share))[0]
+            how = rng.choices(("plain", "behind", "bulk", "synced"), shares)[0]
             await self._commit(batch, how)
 
     async def _commit(self, batch: list[Mutation], how: str, done: Sequence[Mutation] = ()) -> None:
@@ -155,20 +160,22 @@ class Life:
             batch = [each for each in batch if not self._state.is_deleting(each[0])]
             batch.append((COUNT, b"%d" % number))
             history.record("begin", [*done, *batch])
+            self._state.apply([*done, *batch])
             if how == "bulk":
                 await self._engine.write_bulk(batch)
+            elif how == "behind":
+                self._engine.write_behind(batch)
             else:
                 self._engine.write(iter(batch), sync=how == "synced")
-            history.record("hold", number)
+            if how != "behind":
+                history.record("hold", number)
             if how == "synced":
                 history.record("promise", number)
-            self._state.apply([*done, *batch])
             sizes = [len(value or b"") for value in dict(batch).values()]
             # A bulk write may give LevelDB only references. The bound meets its blob files as lost free space,
-            # which is constant here.
-            self._written_bytes += sum(
-                min(size, REFERENCE_BYTES) if how == "bulk" else size for size in sizes
-            )
+            # which is constant here. A buffered write may give it nothing.
+            most = {"bulk": REFERENCE_BYTES, "behind": 0}
+            self._written_bytes += sum(min(size, most.get(how, size)) for size in sizes)
             for key, value in dict([*done, *batch]).items():
                 self._note_stored(key, value)
 
@@ -196,6 +203,10 @@ class Life:
             self._is_full = rng.random() < 0.05
             draw = rng.random()
             if draw < 0.5:
+                if draw < 0.25:
+                    begun = len(history.batches)
+                    await engine.drain()
+                    history.record("drained", begun)
                 written, call = history.safe, rng.choice((engine.make_durable, engine.sync_log))
                 await asyncio.to_thread(call)
                 history.record("promise", written)

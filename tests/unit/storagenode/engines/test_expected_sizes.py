@@ -19,6 +19,6 @@ def test_an_announced_range_writes_large_values_once(tmp_path, size_bytes, is_ma
             work.close()
         engine.expect(b"da", b"dm", size_bytes)
         engine.expect(b"dc", b"dz", size_bytes)  # it overlaps, and is passed over
-        asyncio.run(engine.write_bulk([(b"db", bytes(9000)), (b"dx", bytes(9000))]))
+        asyncio.run(engine.write_bulk([(b"db", bytes(70_000)), (b"dx", bytes(70_000))]))
         assert engine.blob_figures().files == files
-        assert engine.get(b"db") == engine.get(b"dx") == bytes(9000)
+        assert engine.get(b"db") == engine.get(b"dx") == bytes(70_000)
