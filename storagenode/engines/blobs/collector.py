@@ -196,7 +196,21 @@ class Collector:
             self.collected_files += 1
 
     def _read_live(self, number: int, chunks: Iterator[Chunk]) -> list[Pair] | None:
-        """Return the live pairs of the next chunks, sorted; None at the end of the file."""
+        """Return one step's live pairs, sorted; None at the end of the file.
+
+        Garbage does not count towards a step. So the more of it there is, the faster it is collected.
+        """
+        pairs: list[Pair] = []
+        size = 0
+        while (more := self._read_next(number, chunks)) is not None:
+            pairs += more
+            size += sum([len(value) for _, value in more])
+            if len(pairs) >= STEP_KEYS_MAX or size >= STEP_BYTES_MAX:
+                break
+        return sorted(pairs) or None
+
+    def _read_next(self, number: int, chunks: Iterator[Chunk]) -> list[Pair] | None:
+        """Return the live pairs of the next chunks; None at the end of the file."""
         taken: list[Chunk] = []
         places: list[tuple[bytes, int]] = []
         for chunk in chunks:
@@ -218,4 +232,4 @@ class Collector:
                     )
                     if begin in live
                 ]
-        return sorted(pairs)
+        return pairs

@@ -54,7 +54,7 @@ _REWRITES: dict[str, tuple[type, str, str, str]] = {
         "large.file = None",
         "pass",
     ),
-    "garbage is taken for live": (Collector, "_read_live", "if begin in live", ""),
+    "garbage is taken for live": (Collector, "_read_next", "if begin in live", ""),
     "a drain overwrites newer values": (BlobEngine, "_drain", "buffer.successor is not None", "0"),
     "a drain forgets the writes beside it": (BlobEngine, "_drain", "(batch, later)", "(batch, ())"),
     "a drain keeps its values in memory": (BlobEngine, "drain", "await self._drain()", "pass"),

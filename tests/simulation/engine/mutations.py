@@ -86,7 +86,7 @@ REWRITES = {
         "snapshot.expire()",
         "pass",
     ),
-    "collection takes garbage for live": ("wrong", Collector, "_read_live", "if begin in live", ""),
+    "collection takes garbage for live": ("wrong", Collector, "_read_next", "if begin in live", ""),
     "a bulk write is not encrypted": (
         "plain-text",
         EncryptingEngine,

@@ -147,6 +147,22 @@ def test_rewrites_beside_a_snapshot_do_not_fill_the_disk(
         assert list(opened.iterate(*ALL)) == pairs[30:]
 
 
+@pytest.mark.parametrize(("live", "appends"), [(100, 10), (50, 5), (10, 1)])
+def test_garbage_does_not_slow_its_own_collection(tmp_path, monkeypatch, live, appends):
+    monkeypatch.setattr(mover, "CHUNK_VALUES_MAX", 10)
+    monkeypatch.setattr(collector, "STEP_KEYS_MAX", 10)
+    pairs = pairs_of(100, 600)
+    kept = pairs[:: 100 // live]
+    with closing(EagerBlobEngine(tmp_path, [ALL])) as opened:
+        opened.write(pairs)
+        opened.write([(key, None) for key, _ in set(pairs) - set(kept)])
+        syncs = opened._directory.append = mock.Mock(wraps=opened._directory.append)
+        opened._collector.condemn([1])
+        asyncio.run(opened._collector.collect_next())
+        assert (syncs.call_count, opened.blob_figures().collected_files) == (appends, 1)
+        assert list(opened.iterate(*ALL)) == kept
+
+
 def test_files_from_before_a_split_go_with_both_parts_and_not_with_one(tmp_path):
     pairs = pairs_of(90, 4000)
     cuts = [ALL[0], pairs[30][0], pairs[60][0], ALL[1]]
