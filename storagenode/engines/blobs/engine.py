@@ -270,7 +270,7 @@ class BlobEngine(BlobView):
         return large
 
     async def _keep_draining(self) -> None:
-        """Drain the buffer when it is full, and after `POLL_S` at the latest. End buffering when it gains little."""
+        """Drain the buffer when it is full, or after `POLL_S`. End buffering when it gains little."""
         while True:
             await self._is_buffering.wait()
             with suppress(TimeoutError):
