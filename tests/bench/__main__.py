@@ -19,7 +19,6 @@ _SUMMARIES = {
     "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
     "features": "CPU for an item in each feature, beside a peer or floor and an earlier commit",
     "compare": "the main operations beside other systems, and the cost of replication",
-    "before": "CPU per request as a ratio to an earlier commit",
     "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",
     "profiles": "where the CPU of a request goes",
     "access": "what signatures, a policy and TLS add to a get",
@@ -162,12 +161,7 @@ SUITES = {
             normal="--rounds 2 --seconds 5 --turns 40 --only on",
         ),
         # The last, since it ends the suite in a clone that lacks the previous release.
-        Part(
-            "before",
-            "BEFORE_ARGS",
-            small="--rounds 2 --seconds 1 --requests get_strong:16,put:16,query:16",
-            normal="--requests get_strong:16,put:16,query:16",
-        ),
+        Part("features", "FEATURES_ARGS", small="--scale 0.01 --turns 0.05", full="--rounds 3"),
     ),
     "large": (
         Part("sizes", "SIZES_ARGS", small="--gb 0.05 --get-seconds 1 --space-seconds 5"),

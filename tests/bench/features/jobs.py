@@ -276,10 +276,8 @@ def vector_search(run: Run) -> Iterator[None]:
 
 
 def _command(run: Run, *arguments: object) -> str:
-    cluster = run.store.cluster
-    assert cluster.python  # it compiles before the turn
     with _measured(run, run.count):
-        return cluster.run(*arguments)
+        return run.store.cluster.run(*arguments)
 
 
 def _at_cluster(run: Run) -> str:
@@ -374,7 +372,6 @@ def items_delete(run: Run) -> None:
 def start_local(run: Run) -> None:
     """Start `quorate local`, ask it once, and kill it."""
     cluster, (port,) = run.store.cluster, free_ports(1)
-    assert cluster.python
 
     def listens() -> bool:
         assert process.poll() is None, process.communicate()

@@ -44,6 +44,7 @@ class Cluster:
 
     def __init__(self, stack: ExitStack, directory: Path, source: Path) -> None:
         self.directory, self._stack, self._source = directory, stack, source
+        self._python = sys.executable if source == ROOT else python_of(source)
         self.tables = Tables()
         port = first_of_free_ports(2)
         flags = (*_FLAGS, "--no-restart", f"--dax-ports={port}-{port + 1}")
@@ -73,7 +74,10 @@ class Cluster:
         """Return an interface with new connections."""
         self.http.reconnect()
         match interface:
-            case "http" | "command":
+            case "http":
+                return Api(self, self.http)
+            case "command":
+                self._compile()
                 return Api(self, self.http)
             case "partiql":
                 return PartiQL(self, self.http)
@@ -91,19 +95,16 @@ class Cluster:
             self._dax_urls[interface] = create_cluster(control, interface, parameters[interface])
         return self._dax_urls[interface]
 
-    @cached_property
-    def python(self) -> str:
-        """The commit's interpreter. Its commands have bytecode, as installed ones do."""
-        python = sys.executable if self._source == ROOT else python_of(self._source)
+    def _compile(self) -> None:
+        """Give the commands bytecode, as installed ones have."""
         packages = [each.parent for each in self._source.glob("*/__init__.py")]
         compiled = [each for each in packages if each.name not in ("tests", "docs")]
-        subprocess.run([python, "-m", "compileall", "-q", *compiled], check=True)
-        return python
+        subprocess.run([self._python, "-m", "compileall", "-q", *compiled], check=True)
 
     def spawn(self, *arguments: object) -> subprocess.Popen[str]:
         """Start this commit's `quorate`. Nothing in the caller's environment can send it elsewhere."""
         return subprocess.Popen(
-            [self.python, "-m", "quorate", *map(str, arguments)],
+            [self._python, "-m", "quorate", *map(str, arguments)],
             cwd=self.directory, env=_ENVIRONMENT | {"HOME": str(self.directory)}, text=True,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         )  # fmt: skip

@@ -4,7 +4,7 @@ Calls are those of named Python functions of the product and of pysyncobj; compr
 releases of Python differ in them. The simulator has its own HTTP, log files and engine, so those are not counted.
 Each count is the first decile of many requests, which leaves out the timers that fire beside some of them.
 
-If a change raises a count on purpose, measure it with `python -m tests.bench before`, and then edit its budget.
+If a change raises a count on purpose, measure it with `python -m tests.bench features`, and then edit its budget.
 """
 
 import sys
