@@ -74,7 +74,7 @@ def measure(row: Row, systems: dict[str, Any], items: Items, options: argparse.N
             store = systems[name].open(stack, row.interface) if name in systems else None
             meter = Meter(store.read_cpu if store else of_this_process)
             # A peer differs by a factor, which fewer turns tell.
-            own_turns = turns if name in (TODAY, BEFORE) else math.ceil(turns / 3)
+            own_turns = turns if name in (TODAY, BEFORE) else math.ceil(turns / 4)
             runs[name] = Run(store, meter, items, count, amount, own_turns)
         steps = [stack.enter_context(closing(works[name](run))) for name, run in runs.items()]
         with ThreadPoolExecutor() as threads:  # nothing is measured while they prepare

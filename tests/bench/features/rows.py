@@ -47,7 +47,7 @@ def _requests(
     large: int = 0,
     *,
     counts: tuple[int, int],
-    turns: int = 12,
+    turns: int = 10,
     counted: tuple[str, ...] = (ALL,),
     **floor: Work,
 ) -> list[Row]:
