@@ -10,10 +10,10 @@ from itertools import zip_longest
 from typing import Final, TypeAlias
 
 from datamodel.errors import ItemCollectionSizeLimitExceededError, ValidationError
-from datamodel.items.attribute_values import equal
-from datamodel.items.items import Item, decode_item, encode_item, item_size
+from datamodel.items.items import Item, encode_item, item_size
 from datamodel.items.key_encoding import collection_size_key, encode_entry_key
 from datamodel.items.local_indexes import check_item_index_keys, check_updated_index_keys, project
+from datamodel.items.partial_items import reader_of, same_items
 from datamodel.limits import ITEM_SIZE_BYTES_MAX, WRITE_UNIT_BYTES
 from proto.wire.feed_messages import LocalIndexRule
 from proto.wire.messages import UPDATE, Action
@@ -69,7 +69,16 @@ class Indexing:
         deltas: Changes of count and bytes of the entries of each index in turn.
     """
 
-    __slots__ = ("_entries", "_large", "_read", "_rules", "_size_max", "_sizes", "deltas")
+    __slots__ = (
+        "_entries",
+        "_large",
+        "_read",
+        "_read_item",
+        "_rules",
+        "_size_max",
+        "_sizes",
+        "deltas",
+    )
 
     def __init__(
         self,
@@ -89,6 +98,8 @@ class Indexing:
         self._large = large
         self._rules = rules
         self._read = read
+        names = [name for rule in rules for name in (rule.sort_name, *(rule.attributes or ()))]
+        self._read_item = reader_of(frozenset(names))
         self._size_max = collection_size_max
         self._entries: list[ItemMutation] = []
         self._sizes: dict[bytes, int] = {}
@@ -114,8 +125,8 @@ class Indexing:
             ItemCollectionSizeLimitExceededError: The collection would grow past the limit.
         """
         old_body, old_size = (None, 0) if old is None else old
-        old_item = None if old_body is None else decode_item(old_body)
-        new_item = None if new_body is None else decode_item(new_body)
+        old_item = None if old_body is None else self._read_item(old_body)
+        new_item = None if new_body is None else self._read_item(new_body)
         if new_item is not None:
             check = check_updated_index_keys if action.kind == UPDATE else check_item_index_keys
             check(self._rules, new_item)
@@ -125,21 +136,21 @@ class Indexing:
         for rule in self._rules:
             before = _entry(rule, action.key, old_item, old_body, old_size)
             after = _entry(rule, action.key, new_item, new_body, new_size)
-            whole_size += 0 if after is None else after[3]
+            whole_size += 0 if after is None else after[2]
             if _same(before, after):
                 continue
             used = 0
             entry_growth = 0
             if before is not None:
-                entry_growth -= before[3]
+                entry_growth -= before[2]
                 if after is None or after[0] != before[0]:
                     self._entries.append((before[0], None, 0))
-                    used += _write_units(before[3])
+                    used += _write_units(before[2])
             if after is not None:
-                entry_growth += after[3]
-                self._entries.append((after[0], after[2], after[3]))
+                entry_growth += after[2]
+                self._entries.append((after[0], after[1], after[2]))
                 kept = before is not None and before[0] == after[0]
-                larger = max(after[3], before[3]) if kept and before is not None else after[3]
+                larger = max(after[2], before[2]) if kept and before is not None else after[2]
                 used += _write_units(larger)
             at = 2 * (rule.number - 1)
             self.deltas[at] += (after is not None) - (before is not None)
@@ -172,8 +183,8 @@ class Indexing:
         return size
 
 
-_Entry: TypeAlias = tuple[bytes, Item, bytes, int]
-"""An entry: its key, attributes, body and size in bytes."""
+_Entry: TypeAlias = tuple[bytes, bytes, int]
+"""An entry: its key, body and size in bytes."""
 
 
 def _entry(
@@ -185,18 +196,18 @@ def _entry(
     assert body is not None
     entry_key = encode_entry_key(key, rule.number, item[rule.sort_name])
     if rule.attributes is None:
-        return entry_key, item, body, size
+        return entry_key, body, size
     projected = project(item, rule.attributes)
-    return entry_key, projected, encode_item(projected), item_size(projected)
+    return entry_key, encode_item(projected), item_size(projected)
 
 
 def _same(before: _Entry | None, after: _Entry | None) -> bool:
     """Whether nothing is to be written: no entry before and after, or the same."""
     if before is None or after is None:
         return before is after
-    if before[0] != after[0] or before[3] != after[3]:
+    if before[0] != after[0] or before[2] != after[2]:
         return False
-    return before[2] == after[2] or equal({"M": before[1]}, {"M": after[1]})
+    return same_items(before[1], after[1])
 
 
 def _write_units(size_bytes: int) -> int:
