@@ -2,6 +2,7 @@
 
 import pytest
 
+from datamodel.items.items import item_size
 from tests.cluster.harness import LocalCluster, are_together, scrub, wait_until
 from tests.damage.old_data import KEPT, ORDERS, create_orders, in_order
 from tests.upgrade.rolling import STEP_S
@@ -38,7 +39,10 @@ def test_items_index_and_tags_are_whole(tmp_path):
         for index in ({}, {"IndexName": "by_day"}):
             items = client.scan(TableName="orders", ConsistentRead=True, **index)["Items"]
             assert in_order(items) == in_order(KEPT)
-        arn = client.describe_table(TableName="orders")["Table"]["TableArn"]
+        table = client.describe_table(TableName="orders")["Table"]
+        # Updates, indexes and streams rely on the stored sizes, of which this is the sum.
+        assert table["TableSizeBytes"] == sum(map(item_size, KEPT))
+        arn = table["TableArn"]
         assert client.list_tags_of_resource(ResourceArn=arn)["Tags"] == TAGS
         client.put_item(TableName="orders", Item=ORDERS[4])
         code, report = scrub(cluster)
