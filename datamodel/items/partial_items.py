@@ -25,14 +25,16 @@ _decode_value = msgspec.json.Decoder(AttributeValue).decode
 
 def reader_of(names: tuple[str, ...] | frozenset[str]) -> ItemReader:
     """Return a reader of at least these attributes, in the order of the body. It raises as `decode_item`."""
-    if len(names) > NAMES_MAX or sum(map(len, names)) > NAMES_LENGTH_MAX:
+    text = "".join(names)
+    # msgspec 0.23 skips a TypedDict's key that is not ASCII, unless Python happens to have cached its UTF-8.
+    if len(names) > NAMES_MAX or len(text) > NAMES_LENGTH_MAX or not text.isascii():
         return decode_item
     return _reader_of(names)
 
 
 @lru_cache(_READERS_KEPT)
 def _reader_of(names: Iterable[str]) -> ItemReader:
-    # A TypedDict takes any name, where a Struct refuses those that JSON escapes.
+    # A Struct would refuse names that JSON escapes.
     form = TypedDict("form", dict.fromkeys(names, AttributeValue), total=False)  # type: ignore[misc]
     decode: ItemReader = msgspec.json.Decoder(form).decode  # type: ignore[assignment]
 

@@ -33,7 +33,22 @@ from storagenode.replicas.evaluation import Effect, evaluate
 from storagenode.replicas.reads.query_pages import PageScan
 
 NAMES = [
-    *("a", "A", "aa", "a.b", "S", "M", "__class__", " ", "é", "e\u0301", "😀", "\u2028"),
+    *(
+        "a",
+        "A",
+        "aa",
+        "a.b",
+        "S",
+        "M",
+        "__class__",
+        " ",
+        "é",
+        "e\u0301",
+        "😀",
+        "é😀",
+        "名前",
+        "\u2028",
+    ),
     *('"', "\\", "\\u0061", "\n", "\0", "a\0", "/", '"a":{"S":"x"},', "}", "n" * 300),
 ]
 SCALARS = [
@@ -78,7 +93,10 @@ def cases(seed):
     chance = random.Random(seed)
     for _ in range(60):
         item, size = normalise_item({**any_members(chance, 2), **KEY})
-        names = {f"#{place}": name for place, name in enumerate(chance.sample(NAMES, 3))}
+        # New strings, as from a request: one that was ever encoded keeps its UTF-8, and can match for that alone.
+        names = {
+            f"#{at}": name.encode().decode() for at, name in enumerate(chance.sample(NAMES, 3))
+        }
         values, _ = normalise_item({":v": any_value(chance, 1), ":w": {"N": "1"}})
         yield item, encode_item(item), size, names, values
 
@@ -89,7 +107,7 @@ def test_named_attributes_are_read_in_their_order_however_they_are_escaped(seed)
         names = tuple(aliases.values())
         expected = [(name, value) for name, value in item.items() if name in names]
         for each in (body, json.dumps(item, ensure_ascii=True).encode()):
-            assert list(reader_of(names)(each).items()) == expected
+            assert [pair for pair in reader_of(names)(each).items() if pair[0] in names] == expected
             assert [pair for pair in open_item(each, names).items() if pair[0] in names] == expected
         assert encode_item(open_item(body, names)) == body
 
