@@ -4,6 +4,7 @@ import argparse
 import importlib
 import os
 import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from functools import partial
@@ -15,7 +16,7 @@ from catalog.cluster_backups.wording import some
 from cli.analytics import folders, printing
 from cli.analytics.columns import Batches, Layout, choose_layout, places, remarks
 from cli.analytics.failures import AnalysisFailed
-from cli.analytics.sources import Exports, Snapshot, from_archive
+from cli.analytics.sources import Snapshot, from_archive
 from cli.analytics.spool import SealedFile, Spool
 from cli.backups.past import PastUnreadable
 from cli.base.collecting import collecting_rarely
@@ -26,8 +27,6 @@ from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
 from cli.base.times import check_zone
-from cli.client.choosing import variables_for_exports
-from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
 from datamodel.items.items import Item, decode_item
 from datamodel.plurals import counted
@@ -106,7 +105,7 @@ class _Command:
         self._out, self._err = out, err
         self._takes_text = False
         self._err = err
-        self._progress = ProgressLine(err, REAL_TIME.monotonic_s)
+        self._progress = ProgressLine(err, time.monotonic)  # noqa: TID251 - the root of this command
 
     def say(self, *lines: str) -> None:
         with suppress(OSError):  # the terminal may be gone
@@ -186,6 +185,9 @@ class _Command:
                 check_zone("--time", flags.time, self._err)
             admin = find_admin(flags, self._environment)[0]
             return from_archive(admin, names, flags.time.at_ms if flags.time else 0)
+        from cli.analytics.export_sources import Exports  # the archive is read sooner without these
+        from cli.client.choosing import variables_for_exports
+
         variables = variables_for_exports(flags, self._environment)
         exports = Exports(flags.places, variables, self.stack, self.say)
         if not names and len(exports.tables) > 1:

@@ -8,8 +8,8 @@ from contextlib import ExitStack
 import pytest
 
 from cli import main as cli
+from cli.analytics.export_sources import Exports
 from cli.analytics.failures import AnalysisFailed
-from cli.analytics.sources import Exports
 from cli.base.failures import CommandFailed
 from tests.integration.cli.analytics.exports import item, write_export
 from tests.support.servers.s3_servers import Moto, running
