@@ -26,11 +26,13 @@ from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, comparable_item, decode_item, item_size
 from datamodel.items.key_encoding import KeyType, key_bytes, partition_prefix
+from datamodel.items.partial_items import reader_of
 from proto.wire.feed_messages import GlobalIndexRule
 
 BUCKETS: Final = 4096
 DIGEST_SIZE: Final = 16
 
+_KeyValues = list[dict[KeyType, str]]
 _BUCKET = struct.Struct(f">I{DIGEST_SIZE}s")
 _SIZES = struct.Struct(">II")
 
@@ -56,14 +58,14 @@ def item_key_reader(
 
     It decodes the key attributes alone: each entry is read once for each partition of its table.
     """
-    names = {f"key{place}": name for place, name in enumerate(key_names)}
-    form = msgspec.defstruct("Key", [(field, dict[KeyType, str]) for field in names], rename=names)
-    decode = msgspec.json.Decoder(form).decode
+    read = reader_of(tuple(key_names))
 
     def item_key(body: bytes) -> bytes:
         try:
-            partition, *sort = map(key_bytes, msgspec.structs.astuple(decode(body)))
-        except (msgspec.MsgspecError, ValueError, LookupError, RecursionError):
+            item = read(body)
+            values = msgspec.convert([item[name] for name in key_names], _KeyValues)
+            partition, *sort = map(key_bytes, values)
+        except (MalformedItem, ValueError, LookupError):
             return b""
         return b"".join((partition_prefix(table_id, secret, partition), *sort))
 

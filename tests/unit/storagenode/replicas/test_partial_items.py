@@ -15,6 +15,7 @@ from datamodel.items.items import (
     item_size,
     normalise_item,
 )
+from datamodel.items.key_encoding import KeySchema, encode_key
 from datamodel.items.partial_items import (
     NAMES_LENGTH_MAX,
     NAMES_MAX,
@@ -31,6 +32,7 @@ from storagenode.engines.engine import DATA
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.evaluation import Effect, evaluate
 from storagenode.replicas.reads.query_pages import PageScan
+from storagenode.workers.global_indexes.entry_digests import item_key_reader
 
 NAMES = [
     *(
@@ -195,3 +197,11 @@ def test_a_malformed_body_is_reported(body):
     for read in (reader_of(("a",)), lambda body: open_for_update(body, 9, ["a"], ["a"])):
         with pytest.raises(MalformedItem):
             read(body)
+
+
+@pytest.mark.parametrize("name", NAMES, ids=range(len(NAMES)))
+def test_the_key_of_an_entrys_item_is_found_under_any_name(name):
+    item_key, item = item_key_reader(300, [name], b""), {**KEY, name: {"S": "x"}}
+    assert item_key(encode_item(item)) == encode_key(300, KeySchema(name, "S"), item)
+    for body in (encode_item(KEY), encode_item({name: {"S": 1}}), encode_item({name: {}}), b"{"):
+        assert item_key(body) == b""
