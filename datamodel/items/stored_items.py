@@ -17,12 +17,10 @@ Its checksum is the CRC-32 of the content, in later versions too. Records withou
 alone.
 
 A body leaves this module through `open_record`, `record_to_wire` or `open_feed_record`, and each verifies the
-record first. `check_record` only verifies, for code that copies or scrubs records as they are stored, and
-`checked_sizes` for code that counts them.
+record first. `check_record` only verifies, for code that copies or scrubs records as they are stored.
 """
 
 import struct
-from collections.abc import Iterable
 from typing import Final
 
 from zlib_ng.zlib_ng import crc32
@@ -43,7 +41,6 @@ _PLAIN: Final = bytes((FORMAT_VERSION, 0))
 _SMALL: Final = 2048
 
 _pack = _FIELDS.pack
-_unpack_counted = struct.Struct(">2s2xI16xI").unpack_from
 _unpack_u32 = struct.Struct(">I").unpack_from
 
 
@@ -105,24 +102,6 @@ def record_size(record: bytes) -> int:
     except struct.error:
         return 0  # damage, which whoever opens the record reports
     return size
-
-
-def checked_sizes(pairs: Iterable[tuple[bytes, bytes]]) -> list[int]:
-    """Verify the records of (key, record) pairs, and return their items' sizes. It raises as `check_record`."""
-    sizes = []
-    for _, record in pairs:
-        # A small sound record costs no further call.
-        if _HEADER_SIZE <= len(record) < _SMALL:
-            form, size, checksum = _unpack_counted(record)
-            if (
-                form == _PLAIN
-                and crc32(record[:_CHECKSUM_OFFSET] + record[_HEADER_SIZE:]) == checksum
-            ):
-                sizes.append(size)
-                continue
-        check_record(record, "item")
-        sizes.append(record_size(record))
-    return sizes
 
 
 def record_timestamp(record: bytes) -> int:
