@@ -1,5 +1,6 @@
 """Data of the oldest commit whose formats are kept. It had neither streams nor global indexes."""
 
+import msgspec
 import pytest
 
 from datamodel.items.items import item_size
@@ -41,7 +42,7 @@ def test_items_index_and_tags_are_whole(tmp_path):
             assert in_order(items) == in_order(KEPT)
         table = client.describe_table(TableName="orders")["Table"]
         # Updates, indexes and streams rely on the stored sizes, of which this is the sum.
-        assert table["TableSizeBytes"] == sum(map(item_size, KEPT))
+        assert table["TableSizeBytes"] == sum(map(item_size, msgspec.to_builtins(KEPT)))
         arn = table["TableArn"]
         assert client.list_tags_of_resource(ResourceArn=arn)["Tags"] == TAGS
         client.put_item(TableName="orders", Item=ORDERS[4])
