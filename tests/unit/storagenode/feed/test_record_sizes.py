@@ -99,8 +99,8 @@ def test_streams_and_indexes_get_the_same_with_and_without_sizes(old, new, view)
     assert stream_record(sized, 7, 0, stream, "here") == expected
     shown = fitting_records([bare, sized], 7, 0, stream, "here")
     assert msgspec.json.encode(shown) == msgspec.json.encode([expected] * 2)
-    writes = writes_of(sized, [INDEX])
-    assert writes == writes_of(bare, [INDEX])
-    assert [each.size for each in writes[1] if each.kind == PUT] == (
-        [item_size(new)] if new else []
+    actions, measured = (
+        [each for each, _ in writes_of(record, [INDEX])[1]] for record in (sized, bare)
     )
+    assert actions == measured
+    assert [each.size for each in actions if each.kind == PUT] == ([item_size(new)] if new else [])

@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry
 from catalog.global_tables.members import Member, State, with_member
 from catalog.regions import Replication, TableReplica
 from catalog.rows import REGIONS
-from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
+from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, table_range
 from proto.replication_pb2 import ApplyResponse
 from proto.wire.messages import DELETE, PUT, Action, Written
 from proto.wire.region_messages import (
@@ -154,7 +154,9 @@ class Sending:
         self.services = {name: Service(Region(name)) for name in NAMES[1:]}
         replicas = tuple(TableReplica(name, "ACTIVE") for name in NAMES[1:])
         replication = with_member(Replication("id", HERE, replicas), HERE, Member(4, State.ACTIVE))
-        self.table = SimpleNamespace(name="t", key_refusal="", replication=replication)
+        self.table = SimpleNamespace(
+            name="t", key_refusal="", key_schema=KeySchema("pk", "S"), replication=replication
+        )
         view = SimpleNamespace(tables_by_id={TABLE: self.table}, settings={}, nodes={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
         peers.stub = lambda name: self.services[name]
