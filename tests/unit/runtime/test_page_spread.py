@@ -124,6 +124,7 @@ def test_a_slow_node_is_only_tried_and_is_used_again_when_it_has_recovered():
 
 
 def test_without_crossing_zones_only_replicas_of_the_zone_share():
+    assert not client_of(World()).pages.crosses_zones, "that of the stretch cluster is left so"
     assert Zones(crosses_zones=False).read(16) == [1, 0, 0]
     two_here = [REPLICAS[0], type(REPLICAS[1])(2, "n2", "h2:1", "az1"), REPLICAS[2]]
     zones = Zones(crosses_zones=False, replicas=two_here)
