@@ -63,7 +63,7 @@ def measure(row: Row, systems: dict[str, Any], items: Items, options: argparse.N
     scale = options.scale * min(1, (LARGE_BYTES if row.is_large else SMALL_BYTES) / items.size)
     count, amount = max(ITEMS_MIN, round(row.count * scale)), math.ceil(row.amount * scale)
     turns = math.ceil(row.turns * options.turns)
-    works = {name: row.work for name in (TODAY, BEFORE) if name in systems}
+    works = {name: row.work for name in systems if name != POSTGRESQL}
     if options.peers:
         works |= {
             name: each for name, each in row.peers.items() if name != POSTGRESQL or name in systems

@@ -4,6 +4,7 @@ import csv
 import gzip
 import json
 import socket
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -233,6 +234,13 @@ def create_table(run: Run) -> None:
             run.store.create(table.name, Has.NOTHING)
     for table in tables:
         run.store.check_table(table)
+
+
+@repeated
+def idle(run: Run) -> None:
+    """A second without requests, with the tables of the rows before. Long turns of other rows include this cost."""
+    with run.meter.turn(1):
+        time.sleep(1)
 
 
 def searched(run: Run) -> tuple[np.ndarray, np.ndarray, list[set[int]]]:
