@@ -63,7 +63,8 @@ def item_key_reader(
     def item_key(body: bytes) -> bytes:
         try:
             item = read(body)
-            values = msgspec.convert([item[name] for name in key_names], _KeyValues)
+            values = [item[name] for name in key_names]
+            msgspec.convert(values, _KeyValues)  # checks their types
             partition, *sort = map(key_bytes, values)
         except (MalformedItem, ValueError, LookupError):
             return b""
