@@ -56,6 +56,12 @@ INTERVAL_S: Final = 1.0
 """Default interval between searches for expired items."""
 DELETES_MAX: Final = 64
 """Maximum deletions in a batch, a few milliseconds. Another table's put can wait for one on each replica."""
+SMALL_BATCHES: Final = 4
+SMALL_ITEM_BYTES: Final = 8 << 10
+"""Where the mean item is no larger, so many batches are queued at once: a log entry costs as much as one batch.
+
+The leader still makes short entries of them while other tables are written (`replicas.write_turns`).
+"""
 QUEUED_S: Final = 0.05
 """For each such time that deletions have waited in the leader's queue, one more batch is queued at once.
 
@@ -72,7 +78,7 @@ READ_KEYS: Final = 32
 """Items that are read for a lookup in one turn of the event loop."""
 REST_S_MAX: Final = 0.1
 """Maximum pause after a full batch of deletions. Below it, the pause is as long as the batch took."""
-PAGE_ITEMS: Final = 100
+PAGE_ITEMS: Final = 300
 PAGE_BYTES: Final = 512 << 10
 PAGES_PER_ROUND_MAX: Final = 150
 FORGET_KEYS: Final = 500
@@ -80,6 +86,13 @@ FORGET_KEYS: Final = 500
 ANSWER_TIMEOUT_S: Final = 5.0
 
 _STILL_EXPIRED: Final = "#t <= :now AND #t >= :oldest"
+
+
+def _batch_size(replica: Replica, took_s: float) -> int:
+    """Return how many deletions to queue at once, when the last ones took so long."""
+    is_small = replica.size_bytes <= SMALL_ITEM_BYTES * replica.item_count
+    batches = max(SMALL_BATCHES if is_small else 1, 1 + int(took_s / QUEUED_S))
+    return DELETES_MAX * min(batches, BATCHES_MAX)
 
 
 class _Answers:
@@ -218,7 +231,7 @@ class Expirer:
 
     async def _expire_regional(self, replica: Replica, rules: TableRules) -> bool:
         """Delete a round's due items of a table without replicas; return whether that stopped at its limit."""
-        left, after, count = DELETES_PER_ROUND_MAX, b"", DELETES_MAX
+        left, after, count = DELETES_PER_ROUND_MAX, b"", _batch_size(replica, 0)
         while left > 0 and replica.status.is_leading:
             began = self._environment.now()
             notes = await self._due(replica, after, min(left, count), inf)
@@ -231,14 +244,14 @@ class Expirer:
             ):
                 break
             if len(notes) == count:
-                count = await self._rest(began)
+                count = await self._rest(replica, began)
         return left <= 0
 
-    async def _rest(self, began: float) -> int:
+    async def _rest(self, replica: Replica, began: float) -> int:
         """Pause after a full batch of deletions, and return the size of the next."""
         took_s = self._environment.now() - began
         await asyncio.sleep(min(took_s, REST_S_MAX))
-        return DELETES_MAX * min(1 + int(took_s / QUEUED_S), BATCHES_MAX)
+        return _batch_size(replica, took_s)
 
     # --- global tables ---
 
@@ -356,13 +369,13 @@ class Expirer:
         left: list[tuple[bytes, list[Version] | None]],
         upto_s: float,
     ) -> None:
-        count = DELETES_MAX
+        count = _batch_size(replica, 0)
         while left:
             began, batch, left = self._environment.now(), dict(left[:count]), left[count:]
             if not await self._delete(replica, rules, batch, upto_s):
                 return
             if len(batch) == count:
-                count = await self._rest(began)
+                count = await self._rest(replica, began)
 
     # --- deleting ---
 
@@ -445,7 +458,7 @@ class Expirer:
                 Write(
                     number,
                     replica.group_id,
-                    self._environment.random.randbytes(16),
+                    b"",  # nobody repeats it, so no replica need remember it
                     [action],
                     int(ANSWER_TIMEOUT_S * 1000),
                     rules.local_indexes,

@@ -159,3 +159,13 @@ def test_a_replica_that_is_not_whole_or_has_no_room_expires_nothing(state):
     else:
         expiring.partition.replica.tally.fullness = 1.0
     assert expiring.left() == "a"
+
+
+@pytest.mark.parametrize(
+    ("excess", "took_s", "count"), [(0, 0.0, 256), (1, 0.0, 64), (1, 0.06, 128), (0, 9.0, 512)]
+)
+def test_more_deletions_are_queued_at_once_if_items_are_small_or_the_queue_is_slow(
+    excess, took_s, count
+):
+    replica = SimpleNamespace(item_count=10, size_bytes=10 * expirer.SMALL_ITEM_BYTES + excess)
+    assert expirer._batch_size(replica, took_s) == count
