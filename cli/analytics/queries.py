@@ -95,6 +95,8 @@ class Query:
 
         It must come before `add_table`, because stand-ins have the names meanwhile.
         """
+        if "#" in self._text:
+            return None  # `#8` counts across joined tables, and each stand-in has one column more
         with _explained():
             self._database.begin()
             found = self._planned(self._database, plans.unmarked_stand_ins(layouts))

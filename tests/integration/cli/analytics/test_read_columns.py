@@ -68,7 +68,7 @@ def sql(tmp_path, capsys, monkeypatch):
         ("select mixed->>'$' from t order by pk", "mixed pk"),
         ("select columns('^[ab]$') from t order by all", "a b"),
         ("select columns(lambda n: n like 'Up%') from t order by all", "Upper"),
-        ("select #1, y from t u(x, y) order by all", "Name_1 Upper"),
+        ("select x, y from t u(x, y) order by all", "Name_1 Upper"),
         ("select c from t join o using (b) order by 1", "b"),
         ("select sum(s) from t, unnest(sizes) u(s), range(2)", "sizes"),
         ("select c from o where exists (select 1 from t where a = c - 10) order by 1", "a"),
@@ -90,6 +90,8 @@ def sql(tmp_path, capsys, monkeypatch):
         ('select pk, "0" from (pivot t on b in (0) using sum(a)) order by 1', ALL),
         ("select value from (unpivot t on a, b into name n value value) order by 1", ALL),
         ("describe t", ALL),
+        ("select sum(#8) from o, t", ALL),
+        ("select sum(h) from (o cross join t) u(a, b, c, d, e, f, g, h)", ALL),
         ("create table u as select a from t; select max(a) from u", ALL),
         ("select count(*) from t, duckdb_keywords() where a = 1", ALL),
         (
