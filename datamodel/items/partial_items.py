@@ -1,7 +1,7 @@
 """Decodes only some attributes of an item's body. The JSON library skips the others several times faster."""
 
 from collections.abc import Callable, Collection, Iterable
-from functools import lru_cache
+from functools import partial
 from typing import Any, Final, TypeAlias, TypedDict
 
 import msgspec
@@ -17,23 +17,33 @@ NAMES_MAX: Final = 32
 """With more names, items are decoded whole: the library compares each attribute with each name."""
 NAMES_LENGTH_MAX: Final = 1024
 """With more characters in all names, items are decoded whole, so that the cache of readers stays small."""
-_READERS_KEPT: Final = 1024
+READERS_MAX: Final = 2048
+"""So many sets of names get a decoder of their own, for good. Each needs a class, which only a full collection of
+cycles would free. So replacing them would take hundreds of megabytes where names are data, such as days."""
 
+_readers: dict[Collection[str], ItemReader] = {}
 _split = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _decode_value = msgspec.json.Decoder(AttributeValue).decode
 
 
 def reader_of(names: tuple[str, ...] | frozenset[str]) -> ItemReader:
     """Return a reader of at least these attributes, in the order of the body. It raises as `decode_item`."""
+    if (read := _readers.get(names)) is not None:
+        return read
     text = "".join(names)
     # msgspec 0.23 skips a TypedDict's key that is not ASCII, unless Python happens to have cached its UTF-8.
     if len(names) > NAMES_MAX or len(text) > NAMES_LENGTH_MAX or not text.isascii():
         return decode_item
-    return _reader_of(names)
+    if len(_readers) >= READERS_MAX:
+        return partial(_read_split, names)
+    return _readers.setdefault(names, _new_reader(names))
 
 
-@lru_cache(_READERS_KEPT)
-def _reader_of(names: Iterable[str]) -> ItemReader:
+def _read_split(names: Collection[str], body: bytes) -> Item:
+    return {name: _value(text) for name, text in _texts(body).items() if name in names}
+
+
+def _new_reader(names: Iterable[str]) -> ItemReader:
     # A Struct would refuse names that JSON escapes.
     form = TypedDict("form", dict.fromkeys(names, AttributeValue), total=False)  # type: ignore[misc]
     decode: ItemReader = msgspec.json.Decoder(form).decode  # type: ignore[assignment]

@@ -1,5 +1,6 @@
 """Whatever reads a part of an item finds what it would find in the whole one."""
 
+import gc
 import json
 import random
 
@@ -7,6 +8,7 @@ import pytest
 
 from datamodel.errors import DynamoDBError, MalformedItem
 from datamodel.expressions import parse_condition, parse_projection, parse_update
+from datamodel.items import partial_items
 from datamodel.items.items import (
     check_updated_item,
     comparable_item,
@@ -103,6 +105,31 @@ def cases(seed):
         yield item, encode_item(item), size, names, values
 
 
+@pytest.fixture(params=[0, 1000])
+def readers_max(request, monkeypatch):
+    """Runs a test with and without room for further decoders."""
+    monkeypatch.setattr(partial_items, "_readers", {})
+    monkeypatch.setattr(partial_items, "READERS_MAX", request.param)
+
+
+def test_ever_new_names_leave_nothing_for_the_collector_of_cycles(monkeypatch):
+    monkeypatch.setattr(partial_items, "_readers", {})
+
+    def classes():
+        return len(dict.__subclasses__())
+
+    gc.disable()
+    try:
+        before = classes()
+        for name in map(str, range(partial_items.READERS_MAX + 100)):
+            item = {name: {"S": "x"}}
+            assert reader_of((name,))(encode_item(KEY | item)) == item
+        assert classes() - before == partial_items.READERS_MAX
+    finally:
+        gc.enable()
+
+
+@pytest.mark.usefixtures("readers_max")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_named_attributes_are_read_in_their_order_however_they_are_escaped(seed):
     for item, body, _, aliases, _ in cases(seed):
@@ -192,6 +219,7 @@ def test_with_many_or_long_names_the_whole_item_is_read(excess):
         assert reader_of(names)(encode_item(KEY)) == (KEY if excess else {})
 
 
+@pytest.mark.usefixtures("readers_max")
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"a":1}', b'{"b":{"S":"x"', b'{"a":{"S":"\xff"}}'])
 def test_a_malformed_body_is_reported(body):
     for read in (reader_of(("a",)), lambda body: open_for_update(body, 9, ["a"], ["a"])):
