@@ -11,8 +11,10 @@ from typing import Final, NamedTuple, Self
 from catalog.rows import PartitionRow
 from runtime.archive.formats import ArchivedItem
 
-RANGES_PER_NODE: Final = 2
-"""Maximum ranges that one job writes to a node at once. More would only queue there, before clients' writes."""
+RANGES_PER_NODE: Final = 1
+"""Maximum ranges that one job writes to a node at once. A node has one engine, which takes keys far cheaper in
+order than from two ranges in turns.
+"""
 
 
 class KeyRange(NamedTuple):

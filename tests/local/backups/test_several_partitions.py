@@ -46,6 +46,9 @@ class Puts:
                 running.remove(task)
 
         monkeypatch.setattr(loads.Loads, "put", watched)
+        monkeypatch.setattr(
+            key_ranges, "RANGES_PER_NODE", 2
+        )  # the one node stands for two copysets
         monkeypatch.setattr(base_copies, "PART_BYTES", 100)
         monkeypatch.setattr(base_copies, "SLICE_RECORDS", 2)
         monkeypatch.setattr(management, "HOLD_S", 0)
@@ -100,6 +103,17 @@ async def test_a_restore_to_a_time_lays_the_changes_over_each_range(monkeypatch)
         await settle(database)
         assert await scanned(database, "copy") == ITEMS
         assert len(puts.keys) == len(ITEMS)
+
+
+@on_loop
+async def test_one_node_gets_all_keys_in_order(monkeypatch):
+    per_node, puts = key_ranges.RANGES_PER_NODE, Puts(monkeypatch)
+    monkeypatch.setattr(key_ranges, "RANGES_PER_NODE", per_node)
+    async with started(*FLAGS) as database:
+        arn = await backed_up(database)
+        await database.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="copy")
+        await settle(database)
+        assert (puts.at_once, len(puts.keys), puts.keys) == (1, len(ITEMS), sorted(puts.keys))
 
 
 @on_loop

@@ -17,15 +17,15 @@ def on(nodes, group):
     return PartitionRow(group, 1, b"", b"", 1, tuple(map(ReplicaRow, range(3), nodes)))
 
 
-def test_ranges_go_to_idle_nodes_first_and_to_each_partition_once():
+def test_ranges_that_are_written_together_have_no_node_in_common():
     waiting = dict(
-        enumerate([on("abc", 1), on("abc", 1), on("abc", 2), on("abc", 3), on("def", 4)])
+        enumerate([on("abc", 1), on("abc", 1), on("abc", 2), on("cde", 3), on("def", 4)])
     )
     begun, running = [], []
     while (number := next_range(waiting, running)) is not None:
         begun.append(number)
         running.append(waiting.pop(number))
-    assert begun == [0, 4, 2]
+    assert begun == [0, 4]
     assert next_range(waiting, running[1:]) == 1
 
 
