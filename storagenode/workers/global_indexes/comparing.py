@@ -597,8 +597,9 @@ async def _read_entries(
     request: control_pb2.EntryDigestsRequest,
     throttle: "_Throttle",
 ) -> Chunks:
-    """Yield the digests of a snapshot's entries. Ask for a recount unless they add up to its `counters`."""
+    """Yield the digests of a snapshot's entries. Ask for a recount if all of them miss its `counters`."""
     table_id, (count, size) = replica.table_id, counters
+    is_whole = entries == data_range(replica.start, replica.end)
     tally = DigestTally(request.listed)
     chunk = control_pb2.EntryDigestsChunk()
     start, end = request.start, request.end
@@ -630,7 +631,7 @@ async def _read_entries(
                 chunk = control_pb2.EntryDigestsChunk()
     finally:
         cursor.close()
-    if (count or size) and replica.leadership is not None:
+    if is_whole and (count or size) and replica.leadership is not None:
         # A later write can end a difference, but not the error that the difference has left in the counters.
         replica.splitting.ask_recount()
     chunk.buckets = tally.encoded()

@@ -538,6 +538,19 @@ def test_a_comparison_whose_snapshots_expire_ends_in_pieces(monkeypatch, sides):
     assert list(pair.entries()) == right
 
 
+def test_a_piece_of_a_sound_index_asks_for_no_recount(monkeypatch):
+    monkeypatch.setattr(comparing, "STEP_ENTRIES", 0.01)
+    monkeypatch.setattr(comparing, "ENTRIES_PER_S", 0)
+    pair = Pair()
+    pair.fill()
+    expired = expire_after(pair.target.engine, 7)
+    assert sum(each.entries for each in pair.compare()) == 12
+    assert expired()
+    pair.target.environment.advance(PAUSE_S)
+    pair.target.group.commit()
+    assert not pair.target.replica.is_estimated
+
+
 @pytest.mark.parametrize("side", ["source", "target"])
 def test_a_comparison_that_can_read_nothing_says_so(side):
     pair = Pair()
