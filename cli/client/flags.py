@@ -5,7 +5,7 @@ from typing import Final
 
 from cli.base.consent import add_consent
 from cli.connecting.flags import add_credentials, add_data_dir
-from runtime.settings.flags import typed_only, whole_number
+from runtime.settings.flags import selecting, typed_only, whole_number
 
 PARALLEL: Final = 8
 PARALLEL_MAX: Final = 64
@@ -119,3 +119,14 @@ def add_pace(parser: argparse.ArgumentParser, parallel: int = PARALLEL) -> None:
         f" {ON_DEMAND_WRITE_UNITS} on demand)",
     )
     add_parallel(parser, parallel)
+
+
+def add_transform(parser: argparse._ActionsContainer, none_means: str) -> None:
+    """Add `--transform`, the path for `transforms.Transform`."""
+    selecting(
+        parser.add_argument(
+            "--transform",
+            metavar="FILE.py",
+            help=f"a Python file whose function transform(item) returns the new item, or None {none_means}",
+        )
+    )
