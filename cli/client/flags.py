@@ -1,7 +1,11 @@
 """The flags that the clients of DynamoDB's API share: which endpoint they call, and how fast they write."""
 
 import argparse
-from typing import Final
+import json
+from decimal import Decimal
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
 
 from cli.base.consent import add_consent
 from cli.connecting.flags import add_credentials, add_data_dir
@@ -11,6 +15,9 @@ PARALLEL: Final = 8
 PARALLEL_MAX: Final = 64
 ON_DEMAND_WRITE_UNITS: Final = 1000
 """The default pace for a table without a limit: what one partition of DynamoDB serves."""
+_FILE: Final = "file://"
+_FILE_BYTES_MAX: Final = 16 << 20
+"""The size of the largest request. A file of placeholders that is larger is the wrong file."""
 KEYS_EPILOG: Final = (
     "A side's key is that of its profile; else QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and"
     " _SESSION_TOKEN (TO for the target); else AWS's usual variables or default profile."
@@ -130,3 +137,65 @@ def add_transform(parser: argparse._ActionsContainer, none_means: str) -> None:
             help=f"a Python file whose function transform(item) returns the new item, or None {none_means}",
         )
     )
+
+
+def add_placeholders(parser: argparse._ActionsContainer) -> None:
+    """Add the flags for the names and values of expressions, as `flags.names` and `flags.values`."""
+    for what, example in (("names", '{"#s": "status"}'), ("values", '{":n": {"N": "1"}}')):
+        selecting(
+            parser.add_argument(
+                f"--expression-attribute-{what}",
+                dest=what,
+                type=_json_object if what == "names" else _values,
+                metavar="JSON",
+                help=f"the {what} in the expressions, such as {example}, or {_FILE}PATH",
+            )
+        )
+
+
+def _json_object(text: str) -> dict[str, Any]:
+    """Return the JSON object in a flag or its file. No message repeats the text, which may hold users' data."""
+    decode = partial(
+        json.loads, parse_float=Decimal, parse_int=Decimal, object_pairs_hook=_distinct
+    )
+    try:
+        if text.startswith(_FILE):
+            with Path(text.removeprefix(_FILE)).expanduser().open("rb") as file:
+                found = decode(file.read(_FILE_BYTES_MAX))
+        else:
+            found = decode(text)
+    except OSError as error:
+        raise argparse.ArgumentTypeError(f"cannot read {text!r}: {error.strerror}") from None
+    except (ValueError, ArithmeticError, RuntimeError) as error:
+        raise argparse.ArgumentTypeError(f"expected JSON or {_FILE}PATH: {error}") from None
+    if not isinstance(found, dict):
+        raise argparse.ArgumentTypeError("expected a JSON object")
+    return found
+
+
+def _distinct(members: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(members)
+    if len(found) < len(members):
+        raise ValueError("a name is given twice")
+    return found
+
+
+def _values(text: str) -> dict[str, Any]:
+    """Return the values of placeholders. Strings, numbers, booleans and null may be plain JSON."""
+
+    def typed(value: Any) -> Any:
+        match value:
+            case dict():
+                return value
+            case list():
+                raise argparse.ArgumentTypeError(
+                    'a list needs its type, as in {"SS": ["a"]} or {"L": []}'
+                )
+            case None:
+                return {"NULL": True}
+            case bool():
+                return {"BOOL": value}
+            case _:
+                return {"S" if isinstance(value, str) else "N": str(value)}
+
+    return {name: typed(value) for name, value in _json_object(text).items()}

@@ -58,7 +58,7 @@ class Transform:
         module.__file__ = path
         try:
             self._run(exec, compile(source, path, "exec"), vars(module))
-        except (Exception, SystemExit) as error:
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - the user's code
             raise CommandFailed(self._described(error)) from None
         if not callable(function := vars(module).get(_FUNCTION)):
             raise CommandFailed(f"{path} has no function {_FUNCTION}(item)")
@@ -73,7 +73,7 @@ class Transform:
         given = {name: _plain(value) for name, value in item.items()}
         try:
             result = self._run(self._function, given)
-        except (Exception, SystemExit) as error:
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - the user's code
             problem = self._described(error)
         else:
             try:

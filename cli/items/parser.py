@@ -1,13 +1,10 @@
 """`quorate items` on the command line."""
 
 import argparse
-import json
 import os
 import re
 import sys
-from decimal import Decimal
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from cli.base.consent import add_consent
@@ -16,13 +13,11 @@ from cli.client.flags import (
     add_endpoint,
     add_pace,
     add_parallel,
+    add_placeholders,
     add_write_to_follower,
 )
 from runtime.settings.flags import selecting, whole_number
 
-_FILE: Final = "file://"
-_FILE_BYTES_MAX: Final = 16 << 20
-"""The size of the largest request. A file of placeholders that is larger is the wrong file."""
 _EXIT_CODES: Final = (
     " Without --yes it only shows what it would do. If it is stopped or killed, the same command resumes."
     " Exit code 0: done. 1: it stopped early. 3: items match, and --yes was not given. 4: done, but some items"
@@ -90,16 +85,7 @@ def _add_selection(parser: argparse.ArgumentParser, *, has_index: bool) -> None:
         selecting(
             parser.add_argument("--index-name", metavar="NAME", help="read this index of the table")
         )
-    for what, example in (("names", '{"#s": "status"}'), ("values", '{":n": {"N": "1"}}')):
-        selecting(
-            parser.add_argument(
-                f"--expression-attribute-{what}",
-                dest=what,
-                type=_json_object if what == "names" else _values,
-                metavar="JSON",
-                help=f"the {what} in the expressions, such as {example}, or {_FILE}PATH",
-            )
-        )
+    add_placeholders(parser)
     parser.add_argument(
         "--read-units",
         type=whole_number(1, 10**9),
@@ -137,54 +123,6 @@ def _job_name(text: str) -> str:
     if not re.fullmatch(r"\w[\w.:-]{0,99}", text, re.ASCII):
         raise argparse.ArgumentTypeError("expected 1 to 100 letters, digits and _ . : -")
     return text
-
-
-def _json_object(text: str) -> dict[str, Any]:
-    """Return the JSON object in a flag or its file. No message repeats the text, which may hold users' data."""
-    decode = partial(
-        json.loads, parse_float=Decimal, parse_int=Decimal, object_pairs_hook=_distinct
-    )
-    try:
-        if text.startswith(_FILE):
-            with Path(text.removeprefix(_FILE)).expanduser().open("rb") as file:
-                found = decode(file.read(_FILE_BYTES_MAX))
-        else:
-            found = decode(text)
-    except OSError as error:
-        raise argparse.ArgumentTypeError(f"cannot read {text!r}: {error.strerror}") from None
-    except (ValueError, ArithmeticError, RuntimeError) as error:
-        raise argparse.ArgumentTypeError(f"expected JSON or {_FILE}PATH: {error}") from None
-    if not isinstance(found, dict):
-        raise argparse.ArgumentTypeError("expected a JSON object")
-    return found
-
-
-def _distinct(members: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(members)
-    if len(found) < len(members):
-        raise ValueError("a name is given twice")
-    return found
-
-
-def _values(text: str) -> dict[str, Any]:
-    """Return the values of placeholders. Strings, numbers, booleans and null may be plain JSON."""
-
-    def typed(value: Any) -> Any:
-        match value:
-            case dict():
-                return value
-            case list():
-                raise argparse.ArgumentTypeError(
-                    'a list needs its type, as in {"SS": ["a"]} or {"L": []}'
-                )
-            case None:
-                return {"NULL": True}
-            case bool():
-                return {"BOOL": value}
-            case _:
-                return {"S" if isinstance(value, str) else "N": str(value)}
-
-    return {name: typed(value) for name, value in _json_object(text).items()}
 
 
 def _run(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
