@@ -15,6 +15,7 @@ the rows (`runtime/cluster/catalog.py`). Read first: `rows.py`, then `tables/tab
     triggers/           the rows of functions, event source mappings and streaming destinations
     backups/            archives, backups, restores, exports, imports and bulk puts
     cluster_backups/    backups and restores of a whole cluster
+    erasures/           the records of erased partition keys
     identities/         IAM's users, groups, roles, managed policies and access keys
     resource_policies/  the policies of tables and streams
 

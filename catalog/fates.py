@@ -19,6 +19,7 @@ from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow
 from catalog.backups.verifications import VerificationRow
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from catalog.dax.rows import AttributeListRow, DaxConfiguration, DaxNodeRow, KeySchemaRow
+from catalog.erasures.rows import ErasureRow
 from catalog.identities.rows import (
     AccessKey,
     Founding,
@@ -129,6 +130,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     ScalingRow: Fate("auto scaling", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     ArchiveRow: Fate("recovery periods", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     InsightRow: Fate("Contributor Insights", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
+    ErasureRow: Fate("records of erasures", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
     # Identities
     User: Fate("users", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     Group: Fate("groups", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
@@ -207,7 +209,7 @@ IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
             *(KeyUse, SignOuts, AuthModeRow, KeyringRow, KmsKey, KmsAlias, KmsGrant),
             *(KeyPermissionsRow, EncryptionRow, KeyHistoryRow),
             *(FunctionRow, VersionRow, VersionCounter, AliasRow, LayerRow, WorkerRow),
-            *(DaxConfiguration, DaxNodeRow, AttributeListRow),
+            *(DaxConfiguration, DaxNodeRow, AttributeListRow, ErasureRow),
         ),
     }.items()
     for kind in kinds

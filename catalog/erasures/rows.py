@@ -1,0 +1,60 @@
+"""The record of an erasure, and which items it erases. Rows are stored as JSON (`json_rows`), and never removed.
+
+A record hangs on the table's *name*. Only that is the same after a key conversion, in every region, on a new
+cluster and after the table is deleted. A later table of the name loses nothing, since its writes are later. A load
+into another name obeys the records of both names.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from catalog.json_rows import json_row_kind
+from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.erased_keys import ErasedKeys
+from datamodel.items.partial_items import open_item
+
+
+@dataclass(frozen=True, slots=True)
+class ErasureRow:
+    """An erasure, as one cluster knows it.
+
+    Attributes:
+        table_name: The name by which clients know the table.
+        erasure_id: Random, and the same in every region.
+        keys: The partition keys.
+        at_us: Writes up to this time are erased. It begins as the time of the request, and is raised to when this
+            cluster has deleted the last item. So no later state of the table has one, and of two copies of a
+            record the one with the later time holds.
+    """
+
+    table_name: str
+    erasure_id: str
+    keys: ErasedKeys
+    at_us: int
+    version: int = 1
+
+
+def rows_prefix(table_name: str) -> str:
+    """Return what the sort keys of a table's erasures begin with."""
+    return f"{table_name}/"
+
+
+def erases_key(erasures: Iterable[ErasureRow], value: AttributeValue, written_us: int) -> bool:
+    """Whether one of the erasures takes an item with this partition key that was written at this time."""
+    return any(written_us <= each.at_us and each.keys.matches(value) for each in erasures)
+
+
+def erases_item(
+    erasures: Iterable[ErasureRow], partition_name: str, body: bytes, written_us: int
+) -> bool:
+    """Like `erases_key`, for an item's normalised JSON. It is read only if an erasure is late enough."""
+    later = [each for each in erasures if written_us <= each.at_us]
+    if not later:
+        return False
+    return erases_key(later, open_item(body, (partition_name,))[partition_name], written_us)
+
+
+ERASURE_ROWS: Final = json_row_kind(
+    "erasure", ErasureRow, lambda row: rows_prefix(row.table_name) + row.erasure_id
+)
