@@ -213,19 +213,20 @@ class Router:
         self._trail = self._open_trail(options, platform)
         self.follow_stream = partial(follow, services=services, readers=SharedReaders(services))
         self.add_region_service = partial(add_region_service, services)
+        services.admission = Admission(
+            platform.now,
+            self.client.call_later,
+            tables,
+            services.answers,
+            self.metrics,
+            options.large_bodies_bytes_max,
+        )
         dispatcher = Dispatcher(
             services,
             HANDLERS,
             WORDINGS[options.validation_wording],
             options.large_bodies_bytes_max,
-            Admission(
-                platform.now,
-                self.client.call_later,
-                tables,
-                services.answers,
-                self.metrics,
-                options.large_bodies_bytes_max,
-            ),
+            services.admission,
         )
         self.dispatch: Dispatch = dispatcher.dispatch
         self.refuse_waiting = dispatcher.refuse_waiting

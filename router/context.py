@@ -52,7 +52,7 @@ from router.admission.answer_budget import (
     ByteBudget,
 )
 from router.admission.capacity import write_units
-from router.admission.flows import Flow
+from router.admission.flows import Admission, Flow
 from router.admission.throughput import Throughput
 from router.measuring import events
 from router.metrics import OperationMetrics, RouterMetrics
@@ -268,6 +268,7 @@ class Services:
         admin_line: Asks the acting admin for the console.
         trigger_line: Asks it for triggers. Slow functions must not use up the calls of the console.
         dax: How this router serves DAX.
+        admission: Decides when requests on items and reads of streams begin.
         slow_s: The duration from which a call is slow.
         note_slow: Takes such a call.
         client: The client of the region's own cluster.
@@ -305,6 +306,7 @@ class Services:
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     dax: DaxOptions = field(default_factory=DaxOptions)
+    admission: Admission | None = None
     slow_s: float = inf
     note_slow: NoteSlow = lambda *_: None
     token_homes: dict[Cluster, TokenHomes] = field(default_factory=dict)

@@ -1,4 +1,5 @@
 """Admission control: what the cluster's machines can take, what a table may use, and memory for answers.
 
-Read `flows.py` first for overload, and `throughput.py` for the limits of tables.
+Read `flows.py` first for overload, `stream_reads.py` for its part in streams, and `throughput.py` for the limits
+of tables.
 """

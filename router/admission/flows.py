@@ -18,7 +18,7 @@ from datamodel.errors import DynamoDBError, OverloadError
 from router.admission.answer_budget import AnswerBudget, CallLater
 from router.admission.queues import Queue, Waiting
 from router.admission.refusals import Refusals
-from router.admission.targets import partition_of, table_references
+from router.admission.targets import READ_STREAM, partition_of, table_references
 from router.admission.windows import TARGET_S, Window
 from router.measuring.events import involve
 from router.metrics import RouterMetrics
@@ -35,7 +35,8 @@ INITIAL_WINDOWS: Final = {
     **dict.fromkeys(("Query", "ExecuteStatement"), 16),
     **dict.fromkeys(("Scan", "SearchVectors"), 4),
 }
-"""The operations that pass admission, each with the burst that it may send before any answer has been measured."""
+"""The operations that the dispatcher admits, each with the burst that it may send before any is measured."""
+_WINDOWS: Final = INITIAL_WINDOWS | {READ_STREAM: 16}
 LARGE_BYTES: Final = 64 << 10
 """Requests of more bytes are a flow of their own, so that a table's small writes do not wait behind them."""
 LARGE_WINDOW: Final = 4
@@ -222,7 +223,7 @@ class Admission:
         if flow is None:
             if len(self._flows) >= self._flows_max:
                 self._forget_idle_flows()
-            window = Window(LARGE_WINDOW if is_large else INITIAL_WINDOWS[operation])
+            window = Window(LARGE_WINDOW if is_large else _WINDOWS[operation])
             flow = self._flows[key] = Flow(operation, names, window, self._wake)
             self._fit_window(flow)
         return flow

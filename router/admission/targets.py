@@ -6,7 +6,7 @@ of its first item, and what cannot be told has no table or no partition. The han
 
 import re
 from collections.abc import Hashable, Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from datamodel.api.operations import BY_NAME
 from datamodel.errors import DynamoDBError
@@ -17,10 +17,21 @@ from router.routing.partition_map import TableEntry
 
 _TABLE_OF_STATEMENT: Final = re.compile(r'\b(?:FROM|INTO|UPDATE)\b\s*(?:"([^"]+)"|(\w+))', re.I)
 _KEY_TYPES: Final = frozenset("SNB")
+READ_STREAM: Final = "ReadStream"
+"""The operation of a `StreamRead`."""
+
+
+class StreamRead(NamedTuple):
+    """A read of one partition's part of a table's stream, in the shape of a request."""
+
+    TableName: str
+    group: int
 
 
 def table_references(operation: str, request: Any) -> Iterable[str]:
     """Return the names or ARNs of the tables that a request uses."""
+    if isinstance(request, StreamRead):
+        return [request.TableName]
     match operation:
         case "ExecuteStatement":
             first = [request]
@@ -36,6 +47,8 @@ def table_references(operation: str, request: Any) -> Iterable[str]:
 
 def partition_of(operation: str, request: Any, entry: TableEntry) -> Hashable:
     """Return the group of a request's partition, or the name of the index that it reads, or None."""
+    if isinstance(request, StreamRead):
+        return request.group
     index_name: str | None = getattr(request, "IndexName", None)
     if index_name is not None:
         return index_name

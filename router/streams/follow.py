@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 from catalog.rows import StreamRow
 from datamodel.errors import (
     DynamoDBError,
+    OverloadError,
     ResourceNotFoundError,
     ServiceUnavailableError,
     TrimmedDataAccessError,
@@ -41,7 +42,7 @@ POLL_S: Final = 1.0
 """The interval for polling for new shards. A shard that ends is followed by its children at once."""
 RETRY_S: Final = 0.2
 UNAVAILABLE_S_MAX: Final = 30.0
-"""How long a shard's partition may be unavailable before the call ends. The client then resumes where it was."""
+"""How long a shard's partition may be unavailable or busy before the call ends. The client then resumes."""
 WATCHED_KEYS_MAX: Final = 1000
 
 TRIM_HORIZON: Final = "TRIM_HORIZON"
@@ -329,7 +330,8 @@ async def _retried(attempt: Callable[[float], Awaitable[_T]], services: Services
         now = services.now()
         try:
             return await attempt(now + READ_TIMEOUT_S)
-        except ServiceUnavailableError:
+        except (ServiceUnavailableError, OverloadError) as error:
             if now - began > UNAVAILABLE_S_MAX:
-                raise
+                # Clients resume after this error.
+                raise ServiceUnavailableError(error.message) from None
             await asyncio.sleep(RETRY_S)

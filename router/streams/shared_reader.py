@@ -13,12 +13,15 @@ A reader knows no caller. Each call checks its own permissions.
 import asyncio
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from catalog.rows import StreamRow
 from datamodel.items.key_encoding import key_bytes
 from proto.wire.feed_messages import FeedPage
-from router.context import Services
+from router.admission.stream_reads import admitted, units_of
+from router.admission.targets import StreamRead
+from router.context import RequestContext, Services
 from router.streams.page_cache import Entry, Page, PageCache, ShardKey
 from router.streams.stream_access import Shard, read, shards_of
 from runtime.streams.stream_records import stream_record
@@ -111,9 +114,7 @@ class SharedReader:
     async def _read(self, stream: StreamRow, shard: Shard, first: int, deadline: float) -> Page:
         key, services = ShardKey(self._stream, shard.name), self._services
         try:
-            answer = await read(
-                stream, shard.group, shard.shard.first, first, services, deadline, wait_ms=WAIT_MS
-            )
+            answer = await self._ask(stream, shard, first, deadline)
         finally:
             del self._reads[key][first]
             if not self._reads[key]:
@@ -130,6 +131,20 @@ class SharedReader:
         if page.has_news:
             self._cache.add(key, page, services.now())
         return page
+
+    async def _ask(self, stream: StreamRow, shard: Shard, first: int, deadline: float) -> FeedPage:
+        services, context = self._services, RequestContext(b"")
+        ask = partial(
+            read, stream, shard.group, shard.shard.first, first, services, wait_ms=WAIT_MS
+        )
+        if first > shard.newest:
+            # It waits for news, so its time says nothing of the load. Admitted writes bound what it brings.
+            return await ask(deadline)
+        wanted, allowed_s = StreamRead(stream.table_name, shard.group), deadline - services.now()
+        async with admitted(services.admission, wanted, context, deadline, services.now):
+            answer = await ask(services.now() + allowed_s)
+            context.read_units += units_of(answer)
+            return answer
 
     def _cut(self, key: ShardKey, first: int, last: int) -> int:
         """Return where a new page ends: at `last`, or before the next page or read of its shard."""

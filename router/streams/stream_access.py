@@ -15,7 +15,6 @@ from catalog.row_kinds import Row
 from catalog.rows import TIMED_SHARD_IDS, SettingRow, StreamRow, stream_key
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import (
-    DynamoDBError,
     InternalServerError,
     ResourceNotFoundError,
     ServiceUnavailableError,
@@ -26,6 +25,7 @@ from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream, known_stream
 from router.context import Caller, Services
 from router.routing.clusters import Cluster
+from router.routing.failures import not_executed
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.timeline import Timeline
@@ -295,6 +295,7 @@ async def read(
     Raises:
         ResourceNotFoundError: There is no such shard (any more).
         ValidationError: The table's KMS key cannot be used.
+        OverloadError: Its node is too busy.
         ServiceUnavailableError: Its partition does not answer.
     """
     check_key(services.catalog.view, stream.table_id)
@@ -355,9 +356,8 @@ async def _ask(
             case WrongPartition():  # our map is behind; it follows
                 await asyncio.sleep(RETRY_S)
             case _:
-                break
-    error: DynamoDBError = ServiceUnavailableError()
-    raise error
+                raise not_executed(answer)
+    raise ServiceUnavailableError
 
 
 def iterator_time_ms(services: Services) -> int:

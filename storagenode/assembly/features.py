@@ -74,7 +74,12 @@ class GlobalIndexes(Feature):
 
     def __init__(self, core: Core, cluster: LazyCluster, scrubber: Scrubber) -> None:
         self.feeder = IndexFeeder(
-            core.node, core.engine, core.environment, cluster.reach, core.options.backfill_rate
+            core.node,
+            core.engine,
+            core.environment,
+            cluster.reach,
+            core.options.backfill_rate,
+            core.environment.round_trip_s,
         )
         self.comparer = IndexComparer(
             core.node,

@@ -8,6 +8,8 @@ from typing import Any
 from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetRecordsInput
 from datamodel.errors import TrimmedDataAccessError, ValidationError
+from router.admission.stream_reads import admitted, units_of
+from router.admission.targets import StreamRead
 from router.context import Call
 from router.measuring.events import count_records, involve
 from router.streams.stream_access import RECORDS_MAX, check_group, iterator_time_ms, read, stream_of
@@ -34,19 +36,23 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
     read_from = partial(
         read, stream, iterator.group, iterator.first, timeline=call.context.timeline
     )
-    page = await read_from(position, services, call.deadline, limit)
-    if page.trimmed:
-        if not iterator.is_horizon:
-            raise TrimmedDataAccessError
-        position = page.position + 1
+    entry = known_table(call, stream.table_name)
+    call.tally = involve([entry], StreamLabel=stream.label)
+    wanted = StreamRead(stream.table_name, iterator.group)
+    async with admitted(services.admission, wanted, call.context, call.waits_until, services.now):
+        call.resume()
         page = await read_from(position, services, call.deadline, limit)
+        if page.trimmed:
+            if not iterator.is_horizon:
+                raise TrimmedDataAccessError
+            position = page.position + 1
+            page = await read_from(position, services, call.deadline, limit)
+        call.context.read_units += units_of(page)
     records = fitting_records(
         page.records, iterator.group, page.recoveries, stream, services.region
     )
-    entry = known_table(call, stream.table_name)
     size = sum(record["dynamodb"]["SizeBytes"] for record in records)
     count_records(entry, stream.label, len(records), size)
-    call.tally = involve([entry], StreamLabel=stream.label)
     fits = len(records) == len(page.records)
     next_position = page.position + 1 if fits else page.records[len(records)].position
     answer: dict[str, Any] = {"Records": records}

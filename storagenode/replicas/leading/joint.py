@@ -343,9 +343,16 @@ class _JointEntry:
     def _answer(self, joint: _Joint) -> None:
         (position, feed_position), *others = [self.members[member] for member in joint.members]
         results = joint.results or []
-        joint.anchor.writes.finish(
-            joint.pending, lambda id_: Written(id_, results, position, feed_position, others=others)
+        send = partial(
+            joint.anchor.writes.finish,
+            joint.pending,
+            lambda id_: Written(id_, results, position, feed_position, others=others),
         )
+        for member in joint.members:
+            if member.is_owed(reached := self.members[member][1]):
+                member.debt.hold(reached, joint.pending.deadline, send)
+                return
+        send()
 
 
 def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[int]) -> None:

@@ -7,7 +7,7 @@ change nothing else.
 When the group takes a proposal, the whole queue is evaluated in order and its outcomes become one log entry: while
 one fsync runs, writes gather for the next. Features bring their own parts to the entry (`draft.EntryPart`). What
 is answered without an entry of its own is a strong read (`unlogged`). A write whose old item is not in memory steps
-aside until it is (`held_writes`).
+aside until it is (`held_writes`). An answer may wait for global indexes that lag (`index_debt`).
 """
 
 from collections import deque
@@ -30,6 +30,7 @@ from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal, Scrub
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.leading.held_writes import HeldWrites, keys_read_by
+from storagenode.replicas.leading.index_debt import IndexDebt
 from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import (
     FAILED,
@@ -83,6 +84,7 @@ class Leadership:
         evaluator: Computes what a write does.
         feed: The change feed after all proposals.
         changes: What the newest changes, proposed ones included, write in global indexes.
+        debt: Holds answers while global indexes lag.
         transactions: Marks and decisions after all proposals.
         splitting: The partition's range after all proposals.
         versions: Versions of items that other regions have too, after all proposals.
@@ -127,6 +129,7 @@ class Leadership:
         self.splitting = split = LeaderSplit(owner, ask)
         self.feed = feed = LeaderFeed(owner, ask, context.backlog_max, context.consumers.images)
         self.changes = ChangeCache(engine, owner.group_id)
+        self.debt = IndexDebt(context.environment, owner.feed_position)
         self.versions = versions = LeaderVersions(owner, engine, self._overlay, ask)
         self.transactions = transactions = LeaderTransactions(
             owner, held.get, ask, context, feed, draft
@@ -160,6 +163,7 @@ class Leadership:
         """Answer everybody who waits for something that is not proposed yet. Nothing is proposed any more."""
         self.is_over = True
         self.changes.clear()
+        self.debt.release()
         if self.shared is not None:
             del self.shared.leaderships[self.owner.group_id]
         for part in self._parts:
@@ -465,18 +469,27 @@ class Leadership:
         if self.draft.has_parts and not self.proposals and self._is_wanted_by_a_part():
             self._schedule()
 
+    def is_owed(self, feed_position: int) -> bool:
+        """Return whether clients wait for the indexes after the newest entry, which has this feed position."""
+        return not self.is_over and self.debt.is_owed(feed_position, self.feed.indexed)
+
     def _answer_written(self, proposal: Proposal, index: LogIndex) -> None:
         entry = proposal.entry
         timestamp = 0 if entry.transactions is None else entry.timestamp
         feed_position = entry.feed_position
         forget = self.writes.by_request_id.pop
         answered = self._round.answered
+        is_owed = self.is_owed(feed_position)
         for pending, done in zip(proposal.writes, entry.outcomes, strict=True):
             if pending is None:
                 continue
             forget(done.request_id, None)
             if pending.partial is not None:
                 pending.answer(partial(written_answer, pending.partial, index, feed_position))
+                continue
+            if is_owed and pending.kind.is_of_client and pending.kind.yields_to_indexes:
+                send = partial(pending.written, done.results, index, feed_position, timestamp)
+                self.debt.hold(feed_position, pending.deadline, send)
                 continue
             answered[pending.link] = None
             pending.written(done.results, index, feed_position, timestamp)

@@ -47,6 +47,8 @@ BACKFILL_RATE = 5_000.0
 SLICE_S = 0.01
 """Time of one turn of the loop for making batches. After a stall, hundreds of targets want a full one at once."""
 BATCH_TIMEOUT_S = 5.0
+STALL_S = 2.0
+"""Clients do not wait for a target whose batch has had no answer for so long (`index_debt`)."""
 RETRY_S = (0.05, 0.1, 0.2, 0.5)
 ADVANCE_S = 1.0
 """Idle time after which a target durably records its position, so that the feed can be trimmed."""
@@ -92,6 +94,7 @@ class IndexFeeder:
         environment: Environment,
         connect: Callable[[], Client],
         backfill_rate: float = BACKFILL_RATE,
+        round_trip_s: float = 0.0,
     ) -> None:
         """Create; it is to join the node's `consumers`.
 
@@ -101,7 +104,9 @@ class IndexFeeder:
             environment: Clock and scheduling.
             connect: Makes a client of the cluster that follows the catalog; called when the first index is met.
             backfill_rate: Items per second that backfills may read, all together; 0: no limit.
+            round_trip_s: The longest round trip between two zones.
         """
+        self.round_trip_s = round_trip_s
         self.entries = 0
         self.skipped = 0
         self.engine = engine
@@ -256,6 +261,11 @@ class _Source:
     def backlog(self) -> int:
         return self.replica.flushed_feed_position - self.replica.indexed if self.is_alive else 0
 
+    def confirmed(self) -> int:
+        """Return the position up to which all targets for which clients wait have the changes."""
+        positions = (each.confirmed for each in self.targets.values() if each.is_waited_for)
+        return min(positions, default=self.replica.feed_position)
+
     def backfill(self, rule: GlobalIndexRule) -> Backfill:
         """Return an index's backfill. It ends by itself when no target needs items."""
         number, backfills = rule.number, self._backfills
@@ -287,6 +297,9 @@ class _Source:
             return
         rules, view = self.replica.feed.rules, self.feeder.client.view
         assert rules is not None
+        assert self.replica.leadership is not None
+        debt, feeder = self.replica.leadership.debt, self.feeder
+        debt.follow(self.confirmed, feeder.reader.yield_to_clients, feeder.round_trip_s)
         wanted: dict[tuple[int, int], Target] = {}
         for rule in rules.global_indexes:
             if not view.has_whole(self.replica.table_id, rule.number):
@@ -348,6 +361,7 @@ class Target:
         start: First keyspace key of it.
         end: First keyspace key after it.
         durable: Position that it remembers of us; `_UNKNOWN` (-1) before it was asked.
+        confirmed: Position up to which it needs no batch any more; it may not remember that.
         progress: How far it was filled when it last answered.
     """
 
@@ -357,12 +371,14 @@ class Target:
         self.start = row.start
         self.end = row.end
         self.durable = _UNKNOWN
+        self.confirmed = 0
         self.progress = Progress()
         self._source = source
         self._feeder = source.feeder
         self._seen = 0  # the changes after `durable` up to here have nothing for this target
         self._noted = 0  # the position up to which that was reported to the target
         self._in_flight = False
+        self._sent_at = 0.0
         self._failures = 0
         self._waits = False  # for a retry
         self._must_advance = False
@@ -401,6 +417,17 @@ class Target:
     def needs_items(self) -> bool:
         """Whether a backfill is not done, as far as is known here."""
         return self.rule.is_added and self.progress.key != BACKFILL_DONE
+
+    @property
+    def is_waited_for(self) -> bool:
+        """Whether only load can make it lag, and no failure, backfill or comparison."""
+        if self._in_flight and self._feeder.environment.now() - self._sent_at > STALL_S:
+            return False
+        return (
+            self.is_known
+            and self.is_in_step
+            and not (self.needs_items or self._waits or self._stop)
+        )
 
     @property
     def is_level(self) -> bool:
@@ -595,7 +622,7 @@ class Target:
     def _send(self, batch: FeedBatch, entries: IndexBatch | None) -> None:
         client = self._feeder.client
         actions = [] if entries is None else entries.actions()
-        self._in_flight = True
+        self._in_flight, self._sent_at = True, self._feeder.environment.now()
         self._feeder.agenda.again(self._source.replica.group_id)
         request = Write(
             client.next_id(),
@@ -617,7 +644,7 @@ class Target:
 
     def _take_answer(self, batch: FeedBatch, entries: int, answer: Answer) -> None:
         if isinstance(answer, Written):
-            self._failures = 0
+            self._failures, self.confirmed = 0, batch.upto
             if not batch.is_note:
                 self._feeder.entries += entries
                 self._feeder.skipped += batch.skipped - self.progress.skipped
@@ -658,6 +685,7 @@ class Target:
 
     def _stand(self, position: int, key: bytes, scanned: int, skipped: int) -> None:
         self.durable = position
+        self.confirmed = self.floor
         if key != self.progress.key:
             self.progress = Progress(key, scanned, skipped)
             self._source.wake_backfills()

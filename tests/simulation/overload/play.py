@@ -58,7 +58,7 @@ class Run(Preset):
         routers, is_hot = rng.randint(1, 3), rng.random() < 0.3
         self._patience = rng.choice((PATIENT, HASTY))
         self._times, self._workers = rng.choice(list(SURGE_GOODPUT)), rng.choice((64, 256))
-        self._cluster = cluster = _steady_cluster(world, directory, routers)
+        self._cluster = cluster = steady_cluster(world, directory, routers)
         costs = Costs(world, 0.004 * routers if kind in CHEAP_KINDS else 0.0002)
         self._tables, self._leaders = tables, leaders = Tables(cluster), Leaders(world)
         self.parts = tables, leaders, costs
@@ -162,7 +162,7 @@ class Run(Preset):
             self.world.violate(found[0][0], f"{self._title}: {found}")
 
 
-def _steady_cluster(world, directory, routers):
+def steady_cluster(world, directory, routers):
     """Return a cluster whose network and disks have no hiccups, and whose partitions stay as they are."""
     cluster = Cluster(world, directory, Site(processes.REGION, "", {}, 3, routers))
     cluster.network.delay = lambda: 0.0002 + 0.001 * world.rng.random()

@@ -22,7 +22,9 @@ def test_a_page_ends_where_another_read_begins(monkeypatch, order):
         return FeedPage(0, [], 9, has_ended=True)
 
     async def scenario():
-        with shared_reader.SharedReaders(mock.Mock(now=float)).reader_of(stream) as reader:
+        with shared_reader.SharedReaders(mock.Mock(now=float, admission=None)).reader_of(
+            stream
+        ) as reader:
             pages = await asyncio.gather(*(reader.page(stream, SHARD, at, 1.0) for at in order))
             pages.append(await reader.page(stream, SHARD, 4, 1.0))
         return sorted((each.first, each.last, each.has_ended) for each in pages)

@@ -68,11 +68,20 @@ def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, 
     monkeypatch.setattr(get_records, "known_table", lambda *_: None)
     catalog = SimpleNamespace(view=SimpleNamespace(tables_by_id={}))
     services = SimpleNamespace(
-        wall_clock=lambda: 5.0, is_time_agreed=lambda: True, region="us-east-1", catalog=catalog
+        wall_clock=lambda: 5.0,
+        is_time_agreed=lambda: True,
+        region="us-east-1",
+        catalog=catalog,
+        admission=None,
+        now=float,
     )
     iterator = encode_iterator(ShardIterator(256, STREAM.label, 7, 1, 3, False, 5000))
     call = SimpleNamespace(
-        context=SimpleNamespace(is_exempt=True, timeline=[]), services=services, deadline=9.0
+        context=SimpleNamespace(is_exempt=True, timeline=[], read_units=0),
+        services=services,
+        deadline=9.0,
+        waits_until=9.0,
+        resume=lambda: None,
     )
     answer = asyncio.run(get_records.handle(GetRecordsInput(ShardIterator=iterator), call))
     following = answer.get("NextShardIterator")
