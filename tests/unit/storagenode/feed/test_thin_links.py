@@ -94,7 +94,10 @@ class Link:
     def node(self):
         replication = Replication("id", "here", (TableReplica(THERE, "ACTIVE"),))
         replication = with_member(replication, "here", Member(1, State.ACTIVE))
-        table = SimpleNamespace(name="t", key_refusal="", replication=replication)
+        schema = SimpleNamespace(secret=b"")
+        table = SimpleNamespace(
+            name="t", key_refusal="", replication=replication, key_schema=schema
+        )
         view = SimpleNamespace(tables_by_id={1: table}, settings={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
         peers.stub = lambda _: self
