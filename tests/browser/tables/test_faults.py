@@ -14,23 +14,34 @@ RACES = """async (url) => {
     const Key = { pk: { S: "a" }, sk: { N: "1" } };
     const [old, mine, theirs] = ["old", "mine", "theirs"].map((S) => ({ S }));
     const wrong = [];
-    for (const width of [0, 96, 400]) {
+    for (const width of [0, 23, 96, 400]) {
         const padding = Array.from({ length: width }, (_, n) => [`attribute number ${n}`, old]);
         const read = { ...Key, x: old, ...Object.fromEntries(padding) };
         const edited = Object.fromEntries(Object.keys(read).map((name) => [name, Key[name] ?? mine]));
+        const map = (M) => ({ ...read, m: { M } });
+        const inMap = (M) => updateCall(Table, map({ a: old }), map(M));
         const races = {
             changed: [{ ...read, x: theirs }, updateCall(Table, read, edited), "x", "theirs"],
             "added too": [{ ...read, y: theirs }, updateCall(Table, read, { ...read, y: mine }), "y", "theirs"],
             "added another": [{ ...read, y: theirs }, updateCall(Table, read, edited), "y", "theirs"],
             deleted: [{ ...read, x: theirs }, deleteCall(Table, read), "x", "theirs"],
+            "changed another": [{ ...read, x: theirs }, updateCall(Table, read, { ...read, y: mine }), "y", "mine"],
+            "kept another": [{ ...read, x: theirs }, updateCall(Table, read, { ...read, y: mine }), "x", "theirs"],
+            gone: [undefined, updateCall(Table, read, { ...read, y: mine }), "y", undefined],
+            "changed a member": [map({ a: theirs }), inMap({ a: mine }), "m.a", "theirs"],
+            "changed another member": [map({ a: theirs }), inMap({ a: old, b: mine }), "m.b", "mine"],
+            "kept another member": [map({ a: theirs }), inMap({ a: old, b: mine }), "m.a", "theirs"],
+            "removed the map": [read, inMap({ a: old, b: mine }), "m.b", undefined],
+            "many members": [map({ a: old }), inMap({ a: mine, ...Object.fromEntries(padding) }), "m.a", "mine"],
             alone: [read, updateCall(Table, read, edited), "x", "mine"],
         };
         for (const [race, [Item, { operation, request }, name, wanted]] of Object.entries(races)) {
-            await dynamodb("PutItem", { TableName, Item });
+            await dynamodb(Item ? "PutItem" : "DeleteItem", Item ? { TableName, Item } : { TableName, Key });
             await dynamodb(operation, request)
                 .catch((error) => error.code.startsWith("Conditional") || wrong.push(error.message));
             const after = (await dynamodb("GetItem", { TableName, Key, ConsistentRead: true })).Item;
-            if (after?.[name]?.S !== wanted) return [...wrong, `${race}, ${width} wide`];
+            const found = name.split(".").reduce((value, step) => value?.M?.[step], { M: after });
+            if (found?.S !== wanted) return [...wrong, `${race}, ${width} wide`];
         }
     }
     return wrong;
@@ -83,9 +94,12 @@ def test_no_update_is_lost(console, dynamodb):
     page = console.open("nowhere")
     console.allow_refusals()
     bugs = [
-        ('Expression: conditions.join(" AND "),', 'Expression: conditions.join(" OR "),'),
-        ("...changed, ...all]", "...Object.keys(read)]"),
-        ("read, Object.keys(read), []", 'read, ["pk"], []'),
+        ('(conditions)].join(" AND "),', '(conditions)].join(" OR "),'),
+        ("[...pathsOf(Key), ...changed], changes", "pathsOf(read), changes"),
+        ("[...pathsOf(Key), ...changed], changes", "changed, changes"),
+        ("read, pathsOf(read), []", 'read, [["pk"]], []'),
+        ("if (depth && old?.M", "if (false && old?.M"),
+        ("[...hasMap, ", "["),
         ("compared.map(", "compared.slice(0, 2).map("),
     ]
     check(page, RACES, "requests.js", bugs)

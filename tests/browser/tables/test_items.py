@@ -125,8 +125,17 @@ def test_a_change_of_what_somebody_else_has_changed_is_refused(console, dynamodb
     expect(dialog.get_by_role("alert")).to_contain_text("Somebody has changed")
     press(dialog, "Delete item")
     press(dialog, "Delete")
-    expect(dialog.get_by_role("alert")).to_contain_text("Deleted: 0 of 1")
+    expect(dialog.last.get_by_role("alert")).to_contain_text("Deleted: 0 of 1")
     assert stored(dynamodb, "contested") == [theirs]
+
+    press(dialog.last, "Cancel")
+    expect(field(dialog, "stock")).to_have_value("4")
+    press(dialog, "Delete item")
+    press(dialog, "Delete")
+    field(dialog, "Delete even what has changed").check()
+    press(dialog, "Delete")
+    expect(dialog).to_have_count(0)
+    assert stored(dynamodb, "contested") == []
 
 
 def test_items_of_400_kb(console, dynamodb):

@@ -38,7 +38,7 @@ def test_a_table_is_created_changed_and_deleted(console, dynamodb):
     dialog = dialog_of(page, "Create table")
     fill(dialog, {"Table name": "made", "Partition key": "pk", "Sort key": MARKUP})
     press(dialog, "Add local index")
-    index = dialog.locator("fieldset")
+    index = dialog.get_by_role("group", name="Index 1")
     fill(index, {"Index name": "local", "Sort key": "pk"})
     field(index, "Type of the sort key").select_option("N")
     press(dialog, "Create")

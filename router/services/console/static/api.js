@@ -1,5 +1,6 @@
 // Signed calls of the router that served this page. Each returns the answer, or throws an `ApiError`.
 // The last argument may be `{signal}`, as `useLoad` hands it out. For the JSON services it may add `headers`.
+import { withoutPatterns } from "./format.js";
 import { currentSession, prepare, server, serverNow, setSession, watchIdleness } from "./session.js";
 import { authorization, scopeOf, signingKey, stamp } from "./sigv4.js";
 
@@ -16,12 +17,17 @@ const BAD_KEY = /^(UnrecognizedClient|InvalidClientTokenId|ExpiredToken|InvalidS
 /** A refusal: AWS's `code` and `message`, the HTTP `status` (0: no answer), and the JSON `body` if there is one. */
 export class ApiError extends Error {
   constructor(code, message, status = 0, body = {}) {
-    super(message || `The router answered ${code}.`);
+    super(withoutPatterns(message ?? "") || `The router answered ${code}.`);
     Object.assign(this, { name: "ApiError", code, status, body });
   }
 
   get isDenied() {
     return this.code.startsWith("AccessDenied");
+  }
+
+  /** Whether the call may have taken effect all the same. */
+  get isOutcomeUnknown() {
+    return this.code === "NoAnswer" || this.status >= 500;
   }
 }
 

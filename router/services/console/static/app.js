@@ -2,7 +2,8 @@
 import { hello, server, signOut } from "./api.js";
 import { html, render, useErrorBoundary, useLayoutEffect, useRef, useState } from "./lib.js";
 import { PAGES } from "./pages.js";
-import { currentRoute, href } from "./route.js";
+import { dropRepeats } from "./repeats.js";
+import { currentRoute, href, watchRoute } from "./route.js";
 import { currentSession, setSession, watchSession } from "./session.js";
 import { SignIn } from "./signin.js";
 import { Badge, ErrorBox, Loaded, PageHead, useLoad } from "./ui.js";
@@ -59,16 +60,13 @@ function Shell({ session }) {
   const main = useRef(null);
   useLayoutEffect(() => {
     let before = route.parts.join("/");
-    const follow = () => {
-      const next = currentRoute();
+    return watchRoute((next) => {
       setRoute(next);
       if (next.parts.join("/") === before) return;
       before = next.parts.join("/");
       main.current.focus({ preventScroll: true });
       scrollTo(0, 0);
-    };
-    addEventListener("hashchange", follow);
-    return () => removeEventListener("hashchange", follow);
+    });
   }, []);
   const page = pageOf(route);
   return html`<header class="top">
@@ -104,5 +102,6 @@ function App() {
 
 setTheme(withStorage((storage) => storage.getItem(THEME)) ?? "auto");
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => dispatchEvent(new Event("themechange")));
+dropRepeats();
 pageOf(currentRoute())?.load(); // while the router is greeted
 render(html`<${App} />`, document.getElementById("app"));

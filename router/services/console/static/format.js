@@ -44,3 +44,15 @@ export function time(moment) {
   const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
   return `${day} ${clock(date / 1000)}:${two(date.getSeconds())}`;
 }
+
+const NAME_PATTERN = "satisfy regular expression pattern: [a-zA-Z0-9_.-]+";
+const NAME_RULE = "have only the letters a-z and A-Z, digits, and _ . -";
+
+/** Return a refusal's message with the rule for names of tables, indexes and backups in words. */
+export function withoutPatterns(message) {
+  if (!message.includes(NAME_PATTERN)) return message;
+  return message
+    .replaceAll(NAME_PATTERN, NAME_RULE)
+    .replace(/^\d+ validation errors? detected: /, "")
+    .replace(/Value ('.*?') at '[\w.]+' failed to satisfy constraint: Member must/g, "The name $1 must");
+}

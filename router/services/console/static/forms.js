@@ -32,7 +32,7 @@ function FormDialog({ initial = {}, fields, onSubmit, confirmWith, ...dialog }) 
   const form = useForm(initial);
   const [typed, setTyped] = useState("");
   return html`<${Dialog} ...${dialog} canSubmit=${!confirmWith || typed === confirmWith}
-    onSubmit=${() => onSubmit(form.values)}>
+    isEdited=${confirmWith ? false : undefined} onSubmit=${(attempt) => onSubmit(form.values, attempt)}>
     ${confirmWith && html`<${TextField} label=${`Type ${confirmWith} to confirm`} value=${typed} onChange=${setTyped} />`}
     ${fields(form)}
   <//>`;
@@ -40,7 +40,8 @@ function FormDialog({ initial = {}, fields, onSubmit, confirmWith, ...dialog }) 
 
 /**
  * A button and its form. `children(form)` draws the fields of a form that starts as `initial`; `onSubmit(values)` acts.
- * With `confirmWith`, the user must type that text first. Other properties go to the Dialog.
+ * Its second argument is the Dialog's. With `confirmWith`, the user must type that text first.
+ * Other properties go to the Dialog.
  */
 export function FormButton({ label, name, look, disabled, title = name ?? label, children, ...rest }) {
   return html`<${Opener} ...${{ label, name, look, disabled }}>

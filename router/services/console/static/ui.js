@@ -1,6 +1,7 @@
 // The components and hooks that pages share. `chart.js` has the chart.
 import { count } from "./format.js";
 import { html, useEffect, useId, useLayoutEffect, useRef, useState } from "./lib.js";
+import { addHold } from "./route.js";
 
 /**
  * Load something now, when `inputs` change, and every `everyMs` while the tab is visible.
@@ -52,6 +53,13 @@ export function useAction(action) {
     isRunning.current = false;
   };
   return { ...state, run };
+}
+
+/** Keep the user on the page while `isOn()`, as `addHold` does. */
+export function useHold(isOn, onRefused) {
+  const hold = useRef({}).current;
+  Object.assign(hold, { isOn, onRefused });
+  useLayoutEffect(() => addHold(hold), []);
 }
 
 /** Load a page's own style sheet: `await addStyles(new URL("page.css", import.meta.url))` at the top of its module. */
@@ -203,33 +211,102 @@ export function Checkbox({ label, value, onChange, ...rest }) {
   </label>`;
 }
 
+function DiscardQuestion({ onKeep, onDiscard }) {
+  const keeper = useRef(null);
+  useLayoutEffect(() => keeper.current.focus(), []);
+  return html`<div class="notice warn" role="alert">
+    <div>Discard your changes?</div>
+    <div class="row">
+      <button ref=${keeper} type="button" onClick=${onKeep}>Keep editing</button>
+      <button type="button" onClick=${onDiscard}>Discard</button>
+    </div>
+  </div>`;
+}
+
 /**
  * A modal dialog, open for as long as it is rendered. Escape and Cancel call `onClose`.
- * With `onSubmit` it is a form: it awaits that, shows what it throws, and otherwise closes.
+ *
+ * With `onSubmit` it is a form: it awaits `onSubmit({signal, isInDoubt})`, shows what that throws, and otherwise closes.
+ * Meanwhile it can be neither changed nor left. With `isStoppable`, a button Stop aborts `signal`. `isInDoubt` says that
+ * an earlier attempt may have taken effect.
+ *
+ * Escape and Back ask first if the user has typed something. `isEdited` overrules that judgement.
  */
-export function Dialog({ title, onClose, onSubmit, submitLabel = "Save", isDanger, canSubmit = true, isWide, children }) {
+export function Dialog({
+  title, onClose, onSubmit, submitLabel = "Save", isDanger, canSubmit = true, isWide, isStoppable, isEdited, children,
+}) {
   const element = useRef(null);
   const id = useId();
+  // An event may come before the next drawing, and must see these as they are now.
+  const now = useRef({ sending: null, hasTyped: false, isClosed: false, focused: null }).current;
+  const [question, setQuestion] = useState(null);
+  const [isInDoubt, setInDoubt] = useState(false);
   useLayoutEffect(() => {
     const opener = document.activeElement;
     element.current.showModal();
-    return () => setTimeout(() => document.activeElement === document.body && opener?.focus());
+    return () => {
+      now.sending?.abort();
+      setTimeout(() => document.activeElement === document.body && opener?.focus());
+    };
   }, []);
-  const submit = useAction(async () => {
-    await onSubmit();
+  const close = () => {
+    now.isClosed = true;
     onClose();
+  };
+  const submit = useAction(async () => {
+    now.sending = new AbortController();
+    try {
+      await onSubmit({ signal: now.sending.signal, isInDoubt });
+    } catch (error) {
+      if (error.isOutcomeUnknown && !isStoppable) setInDoubt(true);
+      throw error;
+    } finally {
+      now.sending = null;
+    }
+    close();
   });
+  useLayoutEffect(() => void (!submit.isBusy && !question && now.focused?.focus()), [submit.isBusy, question]);
+  const noteFocus = () => !question && (now.focused = document.activeElement);
+  const isHeld = () => !now.isClosed && Boolean(now.sending || (isEdited ?? now.hasTyped));
+  const ask = (leave) => {
+    if (now.sending) return;
+    noteFocus();
+    setQuestion({ leave });
+  };
+  useHold(isHeld, ask);
+  const escape = (event) => {
+    if (event.target !== event.currentTarget || now.isClosed) return; // a file chooser's `cancel` bubbles
+    event.preventDefault();
+    if (!isHeld()) return close();
+    // A browser lets a page refuse Escape only once in a row.
+    if (!event.target.open) event.target.showModal();
+    ask();
+  };
+  const discard = () => {
+    close();
+    question.leave?.();
+  };
   const send = (event) => {
     event.preventDefault();
-    if (onSubmit && canSubmit) submit.run();
+    if (!onSubmit || !canSubmit) return;
+    noteFocus();
+    setQuestion(null);
+    submit.run();
   };
-  return html`<dialog ref=${element} class=${isWide ? "wide" : ""} aria-labelledby=${id} onClose=${onClose}>
-    <form class="stack" onSubmit=${send}>
+  const onInput = ({ target }) => (now.hasTyped ||= target.matches("textarea, input[type=text]"));
+  const stop = () => now.sending?.abort(new Error("You pressed Stop."));
+  return html`<dialog ref=${element} class=${isWide ? "wide" : ""} aria-labelledby=${id} onCancel=${escape} onClose=${escape}>
+    <form class="stack" onSubmit=${send} onInput=${onInput}>
       <h2 id=${id}>${title}</h2>
-      ${children}
+      <fieldset class="contents" role="none" disabled=${submit.isBusy}>${children}</fieldset>
       <${ErrorBox} error=${submit.error} />
+      ${isInDoubt && html`<${Notice} tone="warn">An attempt got no clear answer, so it may have taken effect.<//>`}
+      ${question && html`<${DiscardQuestion} onKeep=${() => setQuestion(null)} onDiscard=${discard} />`}
       <div class="row end">
-        <button type="button" onClick=${onClose}>${onSubmit ? "Cancel" : "Close"}</button>
+        ${submit.isBusy && html`<span class="muted" role="status">Waiting for the answer…</span>`}
+        ${submit.isBusy && isStoppable
+          ? html`<button type="button" onClick=${stop}>Stop</button>`
+          : html`<button type="button" disabled=${submit.isBusy} onClick=${close}>${onSubmit ? "Cancel" : "Close"}</button>`}
         ${onSubmit &&
         html`<button class=${isDanger ? "danger" : "primary"} disabled=${!canSubmit || submit.isBusy}>${submitLabel}</button>`}
       </div>

@@ -2,7 +2,7 @@
 import { endpoint, iam, server } from "../../api.js";
 import { time } from "../../format.js";
 import { html, useState } from "../../lib.js";
-import { Badge, Card, Code, Dialog, ErrorBox, Loaded, Notice, Table, useAction, useLoad } from "../../ui.js";
+import { Badge, Card, Code, Dialog, ErrorBox, Loaded, Notice, Table, useAction, useHold, useLoad } from "../../ui.js";
 import { ACTIONS, CREATED, Confirm, changing, listAll } from "./parts.js";
 
 function LastUse({ AccessKeyId }) {
@@ -39,6 +39,7 @@ export function Keys({ UserName }) {
   const change = changing(keys);
   const [made, setMade] = useState(null);
   const create = useAction(async () => setMade((await change("CreateAccessKey", { UserName })).AccessKey));
+  useHold(() => create.isBusy); // only this page could show the secret
   const actions = ({ AccessKeyId, Status }) => {
     const isActive = Status === "Active";
     const verb = isActive ? "Deactivate" : "Activate";

@@ -2,7 +2,8 @@
 import { iam, sts } from "../../api.js";
 import { plural } from "../../format.js";
 import { FormButton } from "../../forms.js";
-import { html, useState } from "../../lib.js";
+import { useKept } from "../../kept.js";
+import { html } from "../../lib.js";
 import { href, navigate } from "../../route.js";
 import { currentSession } from "../../session.js";
 import { Card, Loaded, PageHead, Table, Tabs, TextField, useLoad } from "../../ui.js";
@@ -32,7 +33,7 @@ const TABS = [
 
 function Listing({ noun, member, columns, create }) {
   const all = useLoad((options) => listAll(`List${member}`, member, {}, options));
-  const [filter, setFilter] = useState("");
+  const [filter, setFilter] = useKept(`${noun} name`, "");
   const rows = (all.data ?? []).filter((each) =>
     each[`${noun}Name`].toLowerCase().includes(filter.trim().toLowerCase()),
   );

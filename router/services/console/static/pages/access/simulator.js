@@ -1,6 +1,7 @@
 // "May X do Y?", answered by SimulatePrincipalPolicy.
 import { dynamodb, server } from "../../api.js";
-import { rowsOf, useForm } from "../../forms.js";
+import { formOf, rowsOf } from "../../forms.js";
+import { useKept } from "../../kept.js";
 import { html, useId, useState } from "../../lib.js";
 import { Badge, Card, Checkbox, ErrorBox, Select, Table, TextField, useAction, useLoad } from "../../ui.js";
 import { NOUNS, listAll } from "./parts.js";
@@ -87,13 +88,13 @@ const COLUMNS = [
 
 export function Simulator({ who = "" }) {
   const list = useId();
-  const form = useForm({
+  const form = formOf(...useKept("simulation", {
     who,
     actions: "GetItem, Query, PutItem, DeleteItem",
     resource: "",
     context: [],
     withTablePolicy: false,
-  });
+  }));
   const known = useLoad(async (options) => {
     const lists = await Promise.allSettled(
       Object.values(NOUNS).map((noun) => listAll(`List${noun}s`, `${noun}s`, {}, options)),

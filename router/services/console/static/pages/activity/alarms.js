@@ -2,6 +2,7 @@
 import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
 import { ago, duration, time } from "../../format.js";
+import { useKept } from "../../kept.js";
 import { html, useState } from "../../lib.js";
 import { href } from "../../route.js";
 import { clusterNow } from "../../session.js";
@@ -46,8 +47,8 @@ const COLUMNS = [
 ];
 
 function List() {
-  const [prefix, setPrefix] = useState("");
-  const [wanted, setWanted] = useState("");
+  const [prefix, setPrefix] = useKept("alarm name", "");
+  const [wanted, setWanted] = useKept("alarm state", "");
   const state = usePages("DescribeAlarms", { AlarmNamePrefix: prefix || undefined, StateValue: wanted || undefined });
   const order = Object.keys(STATES);
   const worstFirst = (answer) => alarmsOf(answer).sort((a, b) => order.indexOf(a.StateValue) - order.indexOf(b.StateValue));

@@ -1,6 +1,7 @@
 // The audit trail, the newest event first.
 import { admin } from "../../api.js";
 import { time } from "../../format.js";
+import { useKept } from "../../kept.js";
 import { html, useState } from "../../lib.js";
 import { Badge, Card, Checkbox, Code, Dialog, ErrorBox, Loaded, Notice, Table, TextField, useAction, useLoad } from "../../ui.js";
 
@@ -49,8 +50,8 @@ function Events({ filter, first }) {
 let searches = 0;
 
 export function Trail() {
-  const [text, setText] = useState("");
-  const [filter, setFilter] = useState({ contains: "", only_changes: false, only_refused: false });
+  const [text, setText] = useKept("trail text", "");
+  const [filter, setFilter] = useKept("trail filter", { contains: "", only_changes: false, only_refused: false });
   const state = useLoad(async (options) => ({ ...(await admin("AuditTrail", filter, options)), id: ++searches }), [filter]);
   const search = (changes) => setFilter({ ...filter, contains: text.trim(), ...changes });
   const onSubmit = (event) => {

@@ -13,6 +13,10 @@ let lastLanguage = "boto3";
 
 export const send = ({ operation, request }, options) => dynamodb(operation, request, options);
 
+/** Return the item as it is now, or undefined. */
+export const currentItem = async ({ TableName }, Key, options) =>
+  (await dynamodb("GetItem", { TableName, Key, ConsistentRead: true }, options)).Item;
+
 /** Text that may be long. It is cut for display, and copied whole. */
 export function LongCode({ text }) {
   return html`<div class="code"><pre tabindex="0">${cut(text, SHOWN_CHARACTERS_MAX)}</pre><${CopyButton}

@@ -3,18 +3,19 @@ import { dynamodb } from "../../api.js";
 import { bytes, time } from "../../format.js";
 import { html, useMemo, useState } from "../../lib.js";
 import { Dialog, ErrorBox, Loaded, Tabs, TextArea, useLoad } from "../../ui.js";
-import { CallCode, send } from "./call.js";
+import { CallCode, currentItem, send } from "./call.js";
 import { Members } from "./fields.js";
 import { historyHref } from "./history.js";
 import { draftOf, valueOf } from "./logic/drafts.js";
 import { fitsPlain, fromPlain, parseJson, toPlain, writeJson } from "./logic/json.js";
-import { createCall, updateCall } from "./logic/requests.js";
+import { createCall, hasChanges, updateCall } from "./logic/requests.js";
 import {
   InputError,
   attempt,
   attribute,
   isObject,
   itemBytes,
+  keyOf,
   keysOf,
   normalAttributes,
   normalItem,
@@ -54,32 +55,44 @@ function keysFirst(draft, keys) {
   return { ...draft, content: [...first, ...others.sort((a, b) => (a.name < b.name ? -1 : 1))] };
 }
 
-/** `callOf(item)` returns the call that saves it, or null. `conflict` explains a failed condition. */
-function Editing({ table, title, start, isKeyLocked, callOf, conflict, note, actions, onDone, onClose }) {
+/**
+ * The form begins as `start`; `read` is what the table had, or {}. `callOf(item)` returns the call that saves it, or null.
+ * `conflict` explains a failed condition.
+ */
+function Editing({ table, title, start, read, isKeyLocked, callOf, conflict, note, actions, onDone, onClose }) {
   const keys = keysOf(table);
+  const keyNames = table.AttributeDefinitions.map(({ AttributeName }) => AttributeName);
+  const [isEdited, setEdited] = useState(Object.keys(start).length > Object.keys(read).length);
   const [state, setState] = useState(() => ({ view: "Form", edited: VIEWS.Form.write(start, keys) }));
   const { view, edited } = state;
   const item = useMemo(() => attempt(() => normalItem(table, VIEWS[view].read(edited))), [edited]);
   const call = useMemo(() => (item.problem ? item : attempt(() => callOf(item.value))), [item]);
-  const onChange = (changed) => setState({ view, edited: changed });
+  const onChange = (changed) => {
+    setEdited(true);
+    setState({ view, edited: changed });
+  };
   const choose = (next) => {
     const { value, problem } = attempt(() => VIEWS[next].write(normalAttributes(VIEWS[view].read(edited)), keys));
     setState(problem ? { ...state, problem } : { view: next, edited: value });
   };
-  const save = async () => {
+  const save = async ({ isInDoubt }) => {
     if (!required(call)) return;
-    await send(call.value).catch((error) => {
-      if (error.code === "ConditionalCheckFailedException") error.message = conflict;
+    await send(call.value).catch(async (error) => {
+      if (error.code !== "ConditionalCheckFailedException") throw error;
+      const stored = isInDoubt && (await currentItem(table, keyOf(table, item.value)));
+      if (stored && hasChanges(stored, read, item.value)) return; // the attempt without an answer has saved it
+      error.message = `${conflict} ${isInDoubt ? "That may be your earlier attempt. This one saved nothing." : "Nothing was saved."}`;
       throw error;
     });
     onDone("Saved the item.");
   };
-  return html`<${Dialog} title=${title} isWide onSubmit=${save} onClose=${onClose}>
+  return html`<${Dialog} title=${title} isWide isEdited=${isEdited} onSubmit=${save} onClose=${onClose}>
     <${Tabs} label="View" tabs=${Object.keys(VIEWS).map((name) => [name, name])} value=${view} onChange=${choose}>
       <${ErrorBox} error=${state.problem} />
       ${
         view === "Form"
-          ? html`<${Members} draft=${edited} keys=${keys} isKeyLocked=${isKeyLocked} onChange=${onChange} />`
+          ? html`<${Members} draft=${edited} keys=${keys} keyNames=${keyNames} isKeyLocked=${isKeyLocked}
+              onChange=${onChange} />`
           : html`<${TextArea} label=${`The item as ${view}`} rows="16" value=${edited} onChange=${onChange} />`
       }
     <//>
@@ -94,8 +107,8 @@ function Editing({ table, title, start, isKeyLocked, callOf, conflict, note, act
 /** Adds an item that starts as `model`. It never replaces one. */
 export function NewItem({ table, model, ...rest }) {
   return html`<${Editing} table=${table} title=${Object.keys(model).length ? "Copy item" : "Add item"} start=${model}
-    ...${rest}
-    callOf=${(item) => createCall(table, item)} conflict="An item with this key exists already. Nothing was saved." />`;
+    read=${{}} ...${rest}
+    callOf=${(item) => createCall(table, item)} conflict="An item with this key exists already." />`;
 }
 
 function expiryNote(item, ttl) {
@@ -108,8 +121,8 @@ function expiryNote(item, ttl) {
 export function ItemEditor({ table, itemKey, onCopy, onDelete, ...rest }) {
   const { TableName } = table;
   const loaded = useLoad(async (options) => {
-    const [{ Item }, ttl] = await Promise.all([
-      dynamodb("GetItem", { TableName, Key: itemKey, ConsistentRead: true }, options),
+    const [Item, ttl] = await Promise.all([
+      currentItem(table, itemKey, options),
       dynamodb("DescribeTimeToLive", { TableName }, options).catch(() => ({})), // only for a note
     ]);
     if (!Item) throw new Error("Somebody has deleted this item.");
@@ -124,7 +137,7 @@ export function ItemEditor({ table, itemKey, onCopy, onDelete, ...rest }) {
     <button type="button" class="small" disabled=${!item} onClick=${() => onCopy(item)}>Copy item</button>
     <button type="button" class="small" onClick=${() => onDelete(read)}>Delete item</button>`;
   return html`<${Editing} table=${table} title="Edit item" start=${read} isKeyLocked note=${note} actions=${actions}
-    ...${rest}
+    read=${read} ...${rest}
     callOf=${(item) => updateCall(table, read, item)}
-    conflict="Somebody has changed or deleted this item since you opened it. Nothing was saved. Cancel, and open it again." />`;
+    conflict="Somebody has changed what you edited, or deleted the item, since you opened it." />`;
 }

@@ -1,10 +1,11 @@
 // A table's items: a Scan or Query, its results, and what can be done with them.
 import { count, plural } from "../../format.js";
-import { Opener, useForm } from "../../forms.js";
+import { Opener, formOf } from "../../forms.js";
+import { useKept } from "../../kept.js";
 import { html, useState } from "../../lib.js";
-import { Card, Dialog, ErrorBox, Loaded, Notice } from "../../ui.js";
+import { Card, Checkbox, Dialog, ErrorBox, Loaded, Notice } from "../../ui.js";
 import { Builder, blankRead } from "./builder.js";
-import { CallCode, send } from "./call.js";
+import { CallCode, currentItem, send } from "./call.js";
 import { ItemEditor, NewItem } from "./editor.js";
 import { ItemGrid, Pager, usePages } from "./grid.js";
 import { deleteCall, readCall } from "./logic/requests.js";
@@ -37,11 +38,17 @@ const keyText = (table, item) =>
 
 function DeleteDialog({ table, items: chosen, onClose, onDone }) {
   const [items, setItems] = useState(chosen);
-  const remove = async () => {
+  const [hasConflict, setConflict] = useState(false);
+  const [isForced, setForced] = useState(false);
+  const callOf = (item) => deleteCall(table, isForced ? keyOf(table, item) : item);
+  const remove = async ({ isInDoubt }) => {
     let done = chosen.length - items.length;
     try {
       for (const item of items) {
-        await send(deleteCall(table, item));
+        await send(callOf(item)).catch(async (error) => {
+          const mayBeGone = error.code === "ConditionalCheckFailedException" && (isInDoubt || isForced);
+          if (!mayBeGone || (await currentItem(table, keyOf(table, item)))) throw error;
+        });
         done++;
       }
     } catch (error) {
@@ -51,6 +58,7 @@ function DeleteDialog({ table, items: chosen, onClose, onDone }) {
         : error.message;
       error.message = `${cause} Deleted: ${count(done)} of ${count(chosen.length)}.`;
       setItems(chosen.slice(done));
+      if (isChanged) setConflict(true);
       throw error;
     } finally {
       onDone(done);
@@ -62,16 +70,18 @@ function DeleteDialog({ table, items: chosen, onClose, onDone }) {
       ${items.slice(0, 8).map((item) => html`<li><bdi>${keyText(table, item)}</bdi></li>`)}
       ${items.length > 8 && html`<li class="muted">and ${count(items.length - 8)} more</li>`}
     </ul>
-    ${items.length === 1 && html`<${CallCode} of=${{ value: deleteCall(table, items[0]) }} />`}
+    ${hasConflict && html`<${Checkbox} label="Delete even what has changed" value=${isForced} onChange=${setForced} />`}
+    ${items.length === 1 && html`<${CallCode} of=${{ value: callOf(items[0]) }} />`}
   <//>`;
 }
 
-function Results({ table, call, seen }) {
+/** The results of `call`. `asked` is the attempt to build a call from what the form says now. */
+function Results({ table, call, asked, keptAs, seen }) {
   const pages = usePages(async (start, options) => {
     const page = await readPage(call, start, options);
     seen.add(table.TableName, page.items);
     return page;
-  });
+  }, keptAs);
   const [ticked, setTicked] = useState([]);
   const [dialog, setDialog] = useState({});
   const [news, setNews] = useState("");
@@ -80,6 +90,11 @@ function Results({ table, call, seen }) {
   const onDone = (text) => {
     setNews(text);
     pages.reload();
+  };
+  // The question lies over the item's form, which keeps what was typed unless the item is deleted.
+  const onDeleted = (done) => {
+    if (done) setDialog({ doomed: dialog.doomed });
+    onDone(done ? `Deleted ${plural(done, "item")}.` : "");
   };
   const common = { table, onDone, onClose: () => setDialog({}) };
   const index = indexesOf(table).find((each) => each.IndexName === call.request.IndexName);
@@ -92,12 +107,14 @@ function Results({ table, call, seen }) {
   const actions = html`
     ${chosen.length > 0 && html`<button type="button"
       onClick=${() => setDialog({ doomed: chosen })}>Delete ${plural(chosen.length, "item")}</button>`}
-    <${Opener} label="Export">${(close) => html`<${ExportDialog} table=${table} call=${call} chosen=${chosen}
-      onDone=${setNews} onClose=${close} />`}<//>
+    <${Opener} label="Export" disabled=${!asked.value}>${(close) => html`<${ExportDialog} table=${table}
+      call=${asked.value} chosen=${chosen} onDone=${setNews} onClose=${close} />`}<//>
     <${Opener} label="Import">${(close) => html`<${ImportDialog} ...${common} onClose=${close} />`}<//>
     <button type="button" onClick=${() => setDialog({ model: {} })}>Add item</button>`;
   return html`<${Card} title="Items" actions=${actions}>
     ${news && html`<${Notice} tone="good">${news}<//>`}
+    ${JSON.stringify(asked.value) !== JSON.stringify(call) && html`<${Notice}>These items are from the last run, and the form has changed since.
+      ${" "}${asked.value ? "An export follows the form." : "Complete it to run or export."}<//>`}
     <${Loaded} of=${pages}>
       ${({ read, units, next }) => html`
         <p class="muted" role="status">${plural(items.length, "item")} returned · ${count(read)} read · ${units} read ${units === 1 ? "unit" : "units"} consumed</p>
@@ -110,21 +127,24 @@ function Results({ table, call, seen }) {
     ${
       dialog.opened &&
       html`<${ItemEditor} ...${common} itemKey=${keyOf(table, dialog.opened)}
-      onCopy=${(model) => setDialog({ model })} onDelete=${(item) => setDialog({ doomed: [item] })} />`
+      onCopy=${(model) => setDialog({ model })} onDelete=${(item) => setDialog({ ...dialog, doomed: [item] })} />`
     }
     ${dialog.model && html`<${NewItem} ...${common} model=${dialog.model} />`}
-    ${dialog.doomed && html`<${DeleteDialog} ...${common} items=${dialog.doomed}
-      onDone=${(done) => onDone(done ? `Deleted ${plural(done, "item")}.` : "")} />`}
+    ${dialog.doomed && html`<${DeleteDialog} ...${common} items=${dialog.doomed} onDone=${onDeleted}
+      onClose=${() => setDialog(({ opened }) => ({ opened }))} />`}
   <//>`;
 }
 
 export function Explorer({ table, index, seen }) {
-  const form = useForm(blankRead(table, index));
+  // A query is kept only for the table and the indexes that it was made for.
+  const name = JSON.stringify([table.CreationDateTime, indexesOf(table).map((each) => [each.IndexName, each.KeySchema])]);
+  const form = formOf(...useKept(`form of ${name}`, blankRead(table, index)));
   const call = attempt(() => readCall(table, form.values));
-  const [run, setRun] = useState({ call: call.value, round: 0 });
+  const [run, setRun] = useKept(`run of ${name}`, { call: readCall(table, blankRead(table, index)), round: 0 });
   const onRun = () => setRun(call.problem ? { ...run, isRefused: true } : { call: call.value, round: run.round + 1 });
   return html`<${Builder} table=${table} form=${form} call=${call} attributes=${seen.names(table.TableName)} onRun=${onRun}>
       <${ErrorBox} error=${run.isRefused && call.problem} />
     <//>
-    <${Results} key=${run.round} table=${table} call=${run.call} seen=${seen} />`;
+    <${Results} key=${run.round} table=${table} call=${run.call} asked=${call} seen=${seen}
+      keptAs=${`pages of ${name} ${run.round}`} />`;
 }

@@ -3,7 +3,7 @@ import { bytes, count, plural } from "../../format.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { ErrorBox, useAction } from "../../ui.js";
 import { FileButton, download } from "./disk.js";
-import { blankMember, hasMembers, retyped, valueOf } from "./logic/drafts.js";
+import { blankMember, emptied, hasMembers, retyped, valueOf } from "./logic/drafts.js";
 import {
   ITEM_BYTES_MAX,
   InputError,
@@ -11,6 +11,7 @@ import {
   attempt,
   base64Bytes,
   cut,
+  isShownHex,
   toBase64,
   toBytes,
   toHex,
@@ -21,8 +22,16 @@ const FIELD_CHARACTERS_MAX = 8000;
 const PREVIEW_CHARACTERS = 240;
 const MEMBERS_AT_ONCE = 50;
 
-function TextBox({ label, text, isLocked, onChange }) {
+function TextBox({ label, text, isLocked, isKey, onChange }) {
   const [isForced, setForced] = useState(false);
+  // In a key, Enter neither adds a line break nor saves. A field of one line would drop those that a key has already.
+  const hasHadLines = useRef(false);
+  hasHadLines.current ||= /[\r\n]/.test(text);
+  if (isKey && !hasHadLines.current) {
+    return html`<input type="text" aria-label=${label} dir="auto" autocomplete="off" autocapitalize="off"
+      spellcheck=${false} readonly=${isLocked} value=${text} onInput=${({ target }) => onChange(target.value)}
+      onKeyDown=${(event) => event.key === "Enter" && event.preventDefault()} />`;
+  }
   if (text.length > FIELD_CHARACTERS_MAX && !isForced) {
     return html`<p class="excerpt mono" dir="auto">${cut(text, PREVIEW_CHARACTERS)}</p>
       <div class="row">
@@ -40,11 +49,13 @@ function TextBox({ label, text, isLocked, onChange }) {
   };
   return html`<textarea aria-label=${label} rows=${rows} dir="auto" spellcheck=${false}
     readonly=${isLocked || hasReturns} value=${text} onInput=${onInput} />
+    ${isKey && text.includes("\n") && html`<small class="muted">This key has a line break.</small>`}
     ${hasReturns && html`<small class="muted">This text has carriage returns. Edit it as JSON, which keeps them.</small>`}`;
 }
 
 function Binary({ label, draft, isLocked, onChange }) {
   const { value, problem } = attempt(() => valueOf(draft).B);
+  const isHex = draft.isHex || isShownHex(draft.content);
   const isValid = !problem && /^[A-Za-z0-9+/]*={0,2}$/.test(value) && value.length % 4 === 0;
   const upload = useAction(async (file) => {
     if (file.size > ITEM_BYTES_MAX)
@@ -53,12 +64,12 @@ function Binary({ label, draft, isLocked, onChange }) {
       );
     onChange({ ...draft, isHex: false, content: toBase64(new Uint8Array(await file.arrayBuffer())) });
   });
-  const respell = () => onChange({ ...draft, isHex: !draft.isHex, content: draft.isHex ? value : toHex(value) });
-  const other = draft.isHex ? "base64" : "hex";
+  const respell = () => onChange({ ...draft, isHex: !isHex, content: isHex ? value : toHex(value) });
+  const other = isHex ? "base64" : "hex";
   return html`<${TextBox} key=${upload.isBusy} label=${label} text=${draft.content} isLocked=${isLocked}
     onChange=${(content) => onChange({ ...draft, content })} />
     <div class="row">
-      <small class="muted">${isValid && `${bytes(base64Bytes(value))} in `}${draft.isHex ? "hex" : "base64"}</small>
+      <small class="muted">${isValid && `${bytes(base64Bytes(value))} in `}${isHex ? "hex" : "base64"}</small>
       <button type="button" class="small" aria-label=${`Show as ${other}: ${label}`} disabled=${!isValid}
         onClick=${respell}>Show as ${other}</button>
       <button type="button" class="small" aria-label=${`Download ${label}`} disabled=${!isValid}
@@ -68,11 +79,11 @@ function Binary({ label, draft, isLocked, onChange }) {
     <${ErrorBox} error=${upload.error} />`;
 }
 
-function Scalar({ label, draft, isLocked, onChange }) {
+function Scalar({ label, draft, isLocked, isKey, onChange }) {
   const set = (content) => onChange({ ...draft, content });
   switch (draft.type) {
     case "S":
-      return html`<${TextBox} label=${label} text=${draft.content} isLocked=${isLocked} onChange=${set} />
+      return html`<${TextBox} label=${label} text=${draft.content} isLocked=${isLocked} isKey=${isKey} onChange=${set} />
         ${
           draft.content.length > FIELD_CHARACTERS_MAX &&
           html`<div><button type="button" class="small" aria-label=${`Download ${label}`}
@@ -93,7 +104,18 @@ function Scalar({ label, draft, isLocked, onChange }) {
   }
 }
 
-function Member({ draft, label, within, keyRole, isKeyLocked, isTop, onChange, onRemove }) {
+function TypeQuestion({ draft, label, onChange }) {
+  const [type, wanted] = [draft.type, draft.wantedType].map((each) => TYPE_NAMES[each]);
+  return html`<div class="notice warn" role="alert">
+    <div>The type ${wanted} cannot hold the value of <bdi>${label}</bdi>.</div>
+    <div class="row">
+      <button type="button" onClick=${() => onChange(retyped(draft, draft.type))}>Keep the ${type}</button>
+      <button type="button" onClick=${() => onChange(emptied(draft, draft.wantedType))}>Discard the value</button>
+    </div>
+  </div>`;
+}
+
+function Member({ draft, label, within, keyRole, isKey, isKeyLocked, isTop, onChange, onRemove }) {
   const row = useRef(null);
   const [isOpen, setOpen] = useState(draft.isNew || (isTop && draft.content.length <= 8));
   useLayoutEffect(() => void (draft.isNew && row.current.querySelector("input, select, textarea").focus()), []);
@@ -102,11 +124,15 @@ function Member({ draft, label, within, keyRole, isKeyLocked, isTop, onChange, o
     onChange(retyped(draft, target.value));
     setOpen(true);
   };
+  const answer = (changed) => {
+    onChange(changed);
+    row.current.querySelector("select").focus();
+  };
   const name = html`<input type="text" class="mono" aria-label=${`Name of ${label}`} placeholder="name"
     autocomplete="off" autocapitalize="off" dir="auto"
     readonly=${Boolean(keyRole)} value=${draft.name}
       onInput=${({ target }) => onChange({ ...draft, name: target.value })} />`;
-  const type = html`<select aria-label=${`Type of ${label}`} disabled=${Boolean(keyRole)} value=${draft.type}
+  const type = html`<select aria-label=${`Type of ${label}`} disabled=${Boolean(keyRole)} value=${draft.wantedType ?? draft.type}
     onChange=${setType}>
     ${Object.entries(TYPE_NAMES).map(([value, text]) => html`<option value=${value}>${text}</option>`)}
   </select>`;
@@ -120,7 +146,7 @@ function Member({ draft, label, within, keyRole, isKeyLocked, isTop, onChange, o
               ${plural(draft.content.length, "member")}<span class="unseen"> of ${label}</span>
             </button>`
             : html`<${Scalar} label=${label} draft=${draft} isLocked=${Boolean(keyRole) && isKeyLocked}
-              onChange=${onChange} />`
+              isKey=${isKey} onChange=${onChange} />`
         }
       </div>
       ${
@@ -130,12 +156,16 @@ function Member({ draft, label, within, keyRole, isKeyLocked, isTop, onChange, o
             onClick=${onRemove}>Remove</button>`
       }
     </div>
+    ${draft.wantedType && html`<${TypeQuestion} draft=${draft} label=${label} onChange=${answer} />`}
     ${hasMembers(draft.type) && isOpen &&
       html`<div class="nested"><${Members} draft=${draft} path=${label} onChange=${onChange} /></div>`}`;
 }
 
-/** The rows of a map, list or set. For an item itself, `keys` are the table's, and its first members. */
-export function Members({ draft, path = "", keys = [], isKeyLocked, onChange }) {
+/**
+ * The rows of a map, list or set. For an item itself, `keys` are the table's, and its first members.
+ * `keyNames` has those of its indexes too.
+ */
+export function Members({ draft, path = "", keys = [], keyNames = [], isKeyLocked, onChange }) {
   const [shown, setShown] = useState(MEMBERS_AT_ONCE);
   const adder = useRef(null);
   const set = (content) => onChange({ ...draft, content });
@@ -148,7 +178,7 @@ export function Members({ draft, path = "", keys = [], isKeyLocked, onChange }) 
       adder.current.focus();
     };
     return html`<${Member} key=${member.id} draft=${member} label=${label} within=${draft.type} isTop=${!path}
-      keyRole=${keys[place]?.role}
+      keyRole=${keys[place]?.role} isKey=${keyNames.includes(member.name)}
       isKeyLocked=${isKeyLocked} onChange=${(changed) => set(draft.content.with(place, changed))} onRemove=${onRemove} />`;
   });
   const hidden = draft.content.length - rows.length;

@@ -1,6 +1,7 @@
 // Items as rows, and the pages of a read.
 import { count, plural } from "../../format.js";
-import { html, useState } from "../../lib.js";
+import { useKept } from "../../kept.js";
+import { html } from "../../lib.js";
 import { Table, useLoad } from "../../ui.js";
 import { TYPE_NAMES, attribute, cut, preview, typeOf } from "./logic/values.js";
 
@@ -36,9 +37,10 @@ export function ItemGrid({ label = "Items", items, first = [], lead = [], onOpen
 /**
  * The pages of one read, one at a time. `read(start, options)` returns `{items, next}`, where `next` is the following start.
  * Returns a state of `useLoad` with `number`, and with `previous` and `next` where there is such a page.
+ * With the name `keptAs`, Back returns to the same page.
  */
-export function usePages(read) {
-  const [starts, setStarts] = useState([undefined]);
+export function usePages(read, keptAs) {
+  const [starts, setStarts] = useKept(keptAs, [undefined]);
   const page = useLoad((options) => read(starts.at(-1), options), [starts]);
   return {
     ...page,

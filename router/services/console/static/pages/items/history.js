@@ -8,7 +8,7 @@ import { Badge, Card, Dialog, ErrorBox, Notice, TextField, useLoad } from "../..
 import { LongCode } from "./call.js";
 import { differences } from "./logic/differences.js";
 import { writeJson } from "./logic/json.js";
-import { attempt, cut, equal, isObject, keyOf, keysOf, normalValue, preview, typeOf } from "./logic/values.js";
+import { attempt, cut, equal, isObject, keyOf, keysOf, preview, typeOf, typedValue } from "./logic/values.js";
 
 /** The page reads on by itself until it has this many versions. Each further read costs the admin up to seconds. */
 const VERSIONS_AT_ONCE = 20;
@@ -72,7 +72,7 @@ async function refuseExpired(table, item) {
 }
 
 /** Make the item `wanted`, on the condition that it is still exactly `newest` (`datamodel/expressions/digests.py`). */
-async function putBack(table, key, newest, wanted) {
+async function putBack(table, key, newest, wanted, isInDoubt) {
   if (wanted.item) await refuseExpired(table, wanted.item);
   const request = {
     TableName: table.TableName,
@@ -85,11 +85,13 @@ async function putBack(table, key, newest, wanted) {
   try {
     await dynamodb(wanted.item ? "PutItem" : "DeleteItem", request, { headers });
   } catch (error) {
-    if (error.code === "ConditionalCheckFailedException")
-      error.message =
-        newest.item && equal({ M: newest.item }, { M: error.body.Item ?? {} })
-          ? "The router did not compare the item. A proxy drops the header x-quorate-if-item. Nothing was written."
-          : "Somebody has changed this item since its history was read. Nothing was written. Cancel, and refresh the history.";
+    if (error.code !== "ConditionalCheckFailedException") throw error;
+    const isStored = (item) => equal({ M: item ?? {} }, { M: error.body.Item ?? {} });
+    if (isInDoubt && isStored(wanted.item)) return;
+    error.message =
+      newest.item && isStored(newest.item)
+        ? "The router did not compare the item. A proxy drops the header x-quorate-if-item. Nothing was written."
+        : "Somebody has changed this item since its history was read. Nothing was written. Cancel, and refresh the history.";
     throw error;
   }
 }
@@ -152,7 +154,7 @@ function Version({ version, before, history, onPutBack }) {
         ${version.digest !== newest.digest &&
         html`<${FormButton} label="Put back" name=${`Put back the version of ${when}`} look="small" isWide
           submitLabel=${version.item ? "Put back" : "Delete the item"} isDanger=${!version.item}
-          onSubmit=${() => onPutBack(version)}>
+          onSubmit=${(_, { isInDoubt }) => onPutBack(version, isInDoubt)}>
           ${() => html`<p>${version.item ? "The item changes like this:" : "The item did not exist then, so it is deleted:"}</p>
             <${Differences} older=${newest.item} newer=${version.item} />
             <p class="muted">This is an ordinary write: indexes, streams and other regions follow, and it becomes a version too.</p>`}
@@ -171,8 +173,8 @@ function Versions({ table, keyText, news, onRefresh }) {
   const reading = useLoad((options) => readOn(table, keyText, history, wanted, setHistory, options), [wanted]);
   const versions = history?.versions ?? [];
   const hasMore = history?.next > 0 || versions.length > wanted;
-  const onPutBack = async (version) => {
-    await putBack(table, JSON.parse(keyText), versions[0], version);
+  const onPutBack = async (version, isInDoubt) => {
+    await putBack(table, JSON.parse(keyText), versions[0], version, isInDoubt);
     onRefresh(`Put back the version of ${timeOf(version.time_us)}.`);
   };
   return html`<${Card} title="Versions" actions=${html`<button type="button" onClick=${() => onRefresh("")}>Refresh</button>`}>
@@ -212,7 +214,7 @@ export function History({ table, keyText }) {
   const onRefresh = (text) => setState({ round: round + 1, news: text });
   const onSubmit = (event) => {
     event.preventDefault();
-    const key = attempt(() => Object.fromEntries(keys.map(({ name, type }, at) => [name, normalValue({ [type]: typed[at] })])));
+    const key = attempt(() => Object.fromEntries(keys.map(({ name, type }, at) => [name, typedValue(type, typed[at])])));
     if (key.problem) return setState({ round, problem: key.problem });
     const text = JSON.stringify(key.value);
     if (text === keyText) onRefresh("");
@@ -222,7 +224,7 @@ export function History({ table, keyText }) {
       <form class="row fields" onSubmit=${onSubmit}>
         ${keys.map(
           ({ name, type }, at) => html`<div class="grow"><${TextField} required value=${typed[at]}
-            label=${`${name} (${at ? "sort" : "partition"} key${type === "B" ? ", in base64" : ""})`}
+            label=${`${name} (${at ? "sort" : "partition"} key${type === "B" ? ", in base64 or as de ad be ef" : ""})`}
             onChange=${(text) => setTyped(typed.with(at, text))} /></div>`,
         )}
         <button class="primary">Show the history</button>

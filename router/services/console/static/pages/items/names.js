@@ -1,7 +1,8 @@
 // The names of all tables, and a list to find one in.
 import { dynamodb } from "../../api.js";
 import { plural } from "../../format.js";
-import { html, useState } from "../../lib.js";
+import { useKept } from "../../kept.js";
+import { html } from "../../lib.js";
 import { href, navigate } from "../../route.js";
 import { Card, Loaded, Table, TextField } from "../../ui.js";
 
@@ -22,7 +23,7 @@ export async function listTables(options) {
  * Enter opens the only match, or else the name as typed: a user may have rights to a table but not to the list.
  */
 export function TableList({ page, names, columns = [], actions }) {
-  const [filter, setFilter] = useState("");
+  const [filter, setFilter] = useKept("table name", "");
   const wanted = filter.trim();
   const rows = (names.data ?? []).filter((name) => name.toLowerCase().includes(wanted.toLowerCase()));
   const open = (event) => {

@@ -2,8 +2,9 @@
 import { dynamodb } from "../../api.js";
 import { plural } from "../../format.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../../lib.js";
+import { isPageHeld } from "../../route.js";
 import { currentSession, setSession } from "../../session.js";
-import { Card, Checkbox, Dialog, ErrorBox, Loading, Notice, Table, TextArea, useLoad } from "../../ui.js";
+import { Card, Checkbox, Dialog, ErrorBox, Loading, Notice, Table, TextArea, useHold, useLoad } from "../../ui.js";
 import { CallCode, LongCode, send } from "./call.js";
 import { ItemGrid, Pager, usePages } from "./grid.js";
 import { complete, identifier, isRead, tableOf } from "./logic/completion.js";
@@ -103,6 +104,7 @@ function Results({ call: { operation, request }, tableKeys, seen }) {
   const { items, next, units } = pages.data ?? {};
   const first = tableKeys.filter((name) => items?.some((item) => Object.hasOwn(item, name)));
   const reads = isRead(request.Statement);
+  useHold(() => !reads && pages.isLoading);
   const cost = `${units} capacity ${units === 1 ? "unit" : "units"} consumed`;
   // No button repeats a failed statement: a write that got no answer may have happened.
   return html`<${Card} title="Result">
@@ -132,7 +134,7 @@ export function Statements({ tableName, seen }) {
   const reading = isRead(Statement) && { Limit: PAGE_ITEMS, ...(isConsistent && { ConsistentRead: true }) };
   const call = { operation: "ExecuteStatement", request: { Statement, ...reading, ReturnConsumedCapacity: "TOTAL" } };
   const onRun = () => {
-    if (!Statement) return;
+    if (!Statement || isPageHeld()) return; // a write is on its way
     if (Statement.length <= STATEMENT_CHARACTERS_MAX) setHistory([...new Set([Statement, ...history()])]);
     setRun({ call, tableKeys: known.tableKeys, round: run.round + 1 });
   };
@@ -152,7 +154,7 @@ export function Statements({ tableName, seen }) {
       <div class="toolbar">
         <${Checkbox} label="Strongly consistent" value=${isConsistent} onChange=${setConsistent} />
         <button type="button" class="primary" disabled=${!Statement}
-          onClick=${(event) => event.detail < 2 && onRun()}>Run</button>
+          onClick=${onRun}>Run</button>
       </div>
       <${CallCode} of=${Statement ? { value: call } : { problem: "There is no statement yet." }} />
     <//>

@@ -1,7 +1,7 @@
 // Import and export of items as files, through the browser.
 import { bytes, count, plural } from "../../format.js";
 import { useForm } from "../../forms.js";
-import { html, useLayoutEffect, useMemo, useState } from "../../lib.js";
+import { html, useMemo, useState } from "../../lib.js";
 import { Dialog, ErrorBox, Meter, Select, useAction } from "../../ui.js";
 import { send } from "./call.js";
 import { FileButton, download } from "./disk.js";
@@ -36,13 +36,6 @@ const EXISTING = [
   ["replace", "Replace it with the file's"],
 ];
 
-/** A signal that aborts when the component goes. */
-function useLifetime() {
-  const control = useMemo(() => new AbortController(), []);
-  useLayoutEffect(() => () => control.abort(), []);
-  return control.signal;
-}
-
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 async function readAll({ operation, request }, signal, onProgress) {
@@ -70,16 +63,15 @@ async function readAll({ operation, request }, signal, onProgress) {
 export function ExportDialog({ table, call, chosen, onDone, onClose }) {
   const form = useForm({ format: "dynamodb", scope: chosen.length ? "chosen" : "all" });
   const [read, setRead] = useState(0);
-  const signal = useLifetime();
   const scopes = [["all", `All pages of this ${call.operation.toLowerCase()}`]];
   if (chosen.length) scopes.push(["chosen", `${plural(chosen.length, "selected item")}`]);
-  const save = async () => {
+  const save = async ({ signal }) => {
     const items = form.values.scope === "all" ? await readAll(call, signal, setRead) : chosen;
     const { ending, write } = FORMATS[form.values.format];
     download(`${table.TableName}.${ending}`, write(items, table));
     onDone(`Exported ${plural(items.length, "item")}.`);
   };
-  return html`<${Dialog} title="Export items" submitLabel="Download" onSubmit=${save} onClose=${onClose}>
+  return html`<${Dialog} title="Export items" submitLabel="Download" isStoppable onSubmit=${save} onClose=${onClose}>
     <${Select} label="What" options=${scopes} ...${form.bind("scope")} />
     <${Select} label="Format" options=${Object.entries(FORMATS).map(([name, { label }]) => [name, label])}
       hint=${FORMAT_HINTS[form.values.format]} ...${form.bind("format")} />
@@ -112,7 +104,6 @@ export function ImportDialog({ table, onDone, onClose }) {
   const form = useForm({ encoding: "utf-8", decimalMark: "", types: new Map() });
   const [existing, setExisting] = useState("keep");
   const [done, setDone] = useState(null);
-  const signal = useLifetime();
   const open = useAction(async (chosen) => {
     setFile(null);
     if (chosen.size > FILE_BYTES_MAX) {
@@ -121,12 +112,12 @@ export function ImportDialog({ table, onDone, onClose }) {
     setFile({ name: chosen.name, content: new Uint8Array(await chosen.arrayBuffer()) });
   });
   const found = useMemo(() => (file ? readItems(file.content, table, form.values) : {}), [file, form.values]);
-  const write = async () => {
+  const write = async ({ signal }) => {
     const counts = { written: 0, kept: 0 };
     setDone(0);
     try {
       await (existing === "keep" ? addNew : replaceAll)(table, found.items, {
-        // Cancel lets the calls in flight finish, so that the count is right.
+        // Stop lets the calls in flight finish, so that the count is right.
         send: async (call) => (signal.throwIfAborted(), send(call)),
         pause,
         tally: (kind, number) => {
@@ -143,7 +134,7 @@ export function ImportDialog({ table, onDone, onClose }) {
       setDone(null);
     }
   };
-  return html`<${Dialog} title="Import items" isWide
+  return html`<${Dialog} title="Import items" isWide isStoppable
     submitLabel=${found.items ? `Import ${plural(found.items.length, "item")}` : "Import"}
     canSubmit=${Boolean(found.items)} onSubmit=${write} onClose=${onClose}>
     <div class="row">

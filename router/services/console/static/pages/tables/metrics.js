@@ -82,9 +82,13 @@ const CHARTS = [
   { title: "DAX cache reads a second", ofTableOnly: true, onlyIfUsed: true, series: ["Hits", "Misses"].map(cached) },
 ];
 
-async function load(table, index, span, options) {
+/**
+ * Metrics go by a table's name, so those of a deleted table are still there. The charts begin with the minute `firstS`,
+ * in which this table was created. If its name has earlier figures, that minute may have some too, and is left out.
+ */
+async function load(table, index, span, options, firstS = 60 * Math.floor(table.CreationDateTime / 60)) {
   const { TableName } = table;
-  const { StartTime, EndTime, Period } = periodsOf(span);
+  const { StartTime, EndTime, Period } = periodsOf(span, firstS);
   const charts = CHARTS.filter(({ ofTableOnly }) => !(index && ofTableOnly));
   const all = charts.flatMap(({ series }) => series);
   const MetricDataQueries = all.map(({ name, namespace = "AWS/DynamoDB", operation, stat }, place) => {
@@ -96,12 +100,14 @@ async function load(table, index, span, options) {
     };
   });
   const found = await metricResults({ MetricDataQueries, StartTime, EndTime }, options);
+  const isNameReused = found.some(({ Timestamps }) => Timestamps.some((seconds) => seconds < firstS));
+  if (isNameReused && firstS < table.CreationDateTime) return load(table, index, span, options, firstS + 60);
   const times = Array.from({ length: span / Period }, (_, place) => StartTime + place * Period);
   const valuesOf = (each) => {
     const { Timestamps = [], Values = [] } = found.find(({ Id }) => Id === `m${all.indexOf(each)}`) ?? {};
     const byTime = new Map(Timestamps.map((seconds, place) => [seconds, Values[place]]));
     return each.shape(
-      times.map((seconds) => byTime.get(seconds) ?? null),
+      times.map((seconds) => (seconds < firstS ? null : (byTime.get(seconds) ?? null))),
       Period,
     );
   };
@@ -117,9 +123,8 @@ async function load(table, index, span, options) {
 
 export function Metrics({ table }) {
   const { span, index, fields } = useSpan(table);
-  const charts = useLoad((options) => load(table, index, span, options), [index, span, isStrong(table)], {
-    everyMs: REFRESH_MS,
-  });
+  const inputs = [index, span, isStrong(table), table.CreationDateTime];
+  const charts = useLoad((options) => load(table, index, span, options), inputs, { everyMs: REFRESH_MS });
   return html`${fields}
     <${Loaded} of=${charts}>
       ${(found) => html`<div class="grid">${found.map((chart) => html`<${Card} key=${chart.label}

@@ -1,6 +1,6 @@
 // From the forms of a table to the calls that create and change it. Each throws InputError for an incomplete form.
 
-import { InputError, quoted } from "../items/logic/values.js";
+import { InputError, quoted, typedValue } from "../items/logic/values.js";
 
 export const BLANK_KEY = { partitionKey: "", partitionType: "S", sortKey: "", sortType: "S" };
 export const BLANK_INDEX = {
@@ -128,7 +128,7 @@ export function searchVectors(table, { IndexName }, form) {
     ...(wanted.length && {
       SearchConditionExpression: wanted.map((_, place) => `#a${place} = :a${place}`).join(" AND "),
       ExpressionAttributeNames: named("#", (each) => each.AttributeName),
-      ExpressionAttributeValues: named(":", (each) => ({ [typesOf(table).get(each.AttributeName)]: each.text })),
+      ExpressionAttributeValues: named(":", (each) => typedValue(typesOf(table).get(each.AttributeName), each.text)),
     }),
   });
 }

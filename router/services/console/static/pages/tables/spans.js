@@ -1,7 +1,7 @@
 // Which time, and which index, a tab shows figures of.
 import { useForm } from "../../forms.js";
 import { html } from "../../lib.js";
-import { serverNow } from "../../session.js";
+import { clusterNow } from "../../session.js";
 import { Select } from "../../ui.js";
 
 /** By the seconds of a span: its name, and the seconds of one point. */
@@ -12,10 +12,10 @@ const SPANS = new Map([
   [7 * 86_400, ["Last week", 3600]],
 ]);
 
-/** Return CloudWatch's members for a span that ends with the present period. */
-export function periodsOf(span) {
+/** Return CloudWatch's members for a span that ends with the present period. One period begins at the minute `originS`. */
+export function periodsOf(span, originS = 0) {
   const [, Period] = SPANS.get(span);
-  const EndTime = (Math.floor(serverNow() / 1000 / Period) + 1) * Period;
+  const EndTime = originS + (Math.floor((clusterNow() / 1000 - originS) / Period) + 1) * Period;
   return { StartTime: EndTime - span, EndTime, Period };
 }
 

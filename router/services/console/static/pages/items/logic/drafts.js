@@ -2,7 +2,7 @@
 //
 // The content of a map, list or set is a list of drafts. A binary draft holds base64, or hex if it has `isHex`.
 
-import { InputError, at, contentOf, fromHex, quoted, typeOf } from "./values.js";
+import { InputError, at, contentOf, fromHex, isShownHex, quoted, typeOf, typedBinary } from "./values.js";
 
 let lastId = 0;
 
@@ -19,17 +19,42 @@ export function draftOf(value, name = "") {
 /** Return a new member for a map, list or set of this type. */
 export const blankMember = (type) => ({ ...draftOf({ [type.length === 2 ? type[0] : "S"]: "" }), isNew: true });
 
-/** Return a draft with another type. Text stays between strings and numbers; other content starts anew. */
-export function retyped(draft, type) {
-  let content = ["S", "N"].includes(draft.type) && ["S", "N"].includes(type) ? draft.content : "";
-  if (type === "BOOL" || type === "NULL") content = true;
-  else if (hasMembers(type)) content = type.length === 2 ? [blankMember(type)] : [];
-  return { ...draft, type, content, isHex: false };
+const isText = (type) => type === "S" || type === "N";
+const isSet = (type) => hasMembers(type) && type.length === 2;
+
+/** Whether a change of type would lose nothing that was typed. */
+function isBlank({ type, content }) {
+  if (isSet(type)) return content.every(isBlank);
+  return type === "BOOL" || type === "NULL" || content.length === 0;
 }
 
-/** Return the attribute value of a draft, not yet checked. Throws InputError for wrong hex and repeated names. */
-export function valueOf({ type, content, isHex }) {
-  if (!hasMembers(type)) return { [type]: isHex ? fromHex(content) : content };
+/** Return a draft of this type without a value. */
+export function emptied(draft, type) {
+  let content = type === "BOOL" || type === "NULL" ? true : "";
+  if (hasMembers(type)) content = isSet(type) ? [blankMember(type)] : [];
+  return { ...draft, type, content, isHex: false, wantedType: undefined };
+}
+
+/**
+ * Return a draft with another type. Text stays between strings and numbers, and members between sets and lists.
+ * If the type cannot hold the value, the draft stays and gets a `wantedType`, until the user has decided.
+ */
+export function retyped(draft, type) {
+  const kept = { ...draft, type, wantedType: undefined };
+  if (type === draft.type) return kept;
+  if (isBlank(draft)) return emptied(draft, type);
+  if ((isText(draft.type) && isText(type)) || (isSet(draft.type) && type === "L")) return kept;
+  const fits = (member) => member.type === type[0] || (isSet(draft.type) && isText(member.type) && isText(type[0]));
+  if (isSet(type) && (isSet(draft.type) || draft.type === "L") && draft.content.every(fits))
+    return { ...kept, content: draft.content.map((member) => retyped(member, type[0])) };
+  return { ...draft, wantedType: type };
+}
+
+/** Return the attribute value of a draft, not yet checked. Throws InputError for wrong hex, repeated names and open questions. */
+export function valueOf({ type, content, isHex, wantedType }) {
+  if (wantedType) throw new InputError("keep its type, or discard its value");
+  if (type === "B") return { B: isHex && !isShownHex(content) ? fromHex(content) : typedBinary(content) };
+  if (!hasMembers(type)) return { [type]: content };
   if (type !== "M") return { [type]: content.map((each) => (type === "L" ? valueOf(each) : contentOf(valueOf(each)))) };
   const members = new Map();
   for (const member of content) {

@@ -1,6 +1,6 @@
 // From what a form holds to requests. Names and values go into placeholders, never into an expression's text.
 
-import { InputError, at, attribute, equal, indexesOf, keyOf, keysOf, normalValue, quoted } from "./values.js";
+import { InputError, at, attempt, attribute, equal, indexesOf, keyOf, keysOf, quoted, typedValue } from "./values.js";
 
 /** By operator: its words, how many values it takes, and its expression. */
 export const OPERATORS = {
@@ -89,24 +89,35 @@ export function parsePath(text) {
 /** Return the path that means the attribute of this name. */
 export const pathOf = (name) => (/[."[\]]|^\s|\s$/.test(name) ? `"${name.replaceAll('"', '""')}"` : name);
 
-function valueOf(type, text) {
-  if (type === "NULL") return { NULL: true };
-  if (type !== "BOOL") return normalValue({ [type]: text });
-  if (!/^(true|false)$/i.test(text)) throw new InputError("a Boolean is true or false");
-  return { BOOL: text.toLowerCase() === "true" };
-}
-
-function comparison(holders, steps, type, { operator = "=", value = "", upper = "" }) {
+function comparison(holders, steps, type, { operator = "=", value = "", upper = "", truth = "true" }) {
   const name = steps.findLast((step) => typeof step === "string");
   const { values, write } = OPERATORS[operator];
-  const operands = [value, upper].slice(0, values).map((text) => at(quoted(name), () => valueOf(type, text)));
+  const valueOf = (text) => {
+    if (type === "NULL") return { NULL: true };
+    if (type === "BOOL") return { BOOL: truth === "true" };
+    if (values === 2 && !text) throw new InputError(`"between" needs ${value ? "an upper" : "a lower"} bound too`);
+    return typedValue(type, text);
+  };
+  const operands = [value, upper].slice(0, values).map((text) => at(quoted(name), () => valueOf(text)));
   return write(holders.path(steps), ...operands.map((operand) => holders.value(name, operand)));
+}
+
+/** Only a condition that the user has not begun may be left out of a request. */
+const isBegun = ({ path = "", operator = "=", value }) => Boolean(path.trim() || operator !== "=" || value);
+
+/** Return the type that a filter's user may have meant, if its value is compared as text but reads as another type. */
+export function likelierType({ type, operator, value, upper }) {
+  const texts = [value, upper].slice(0, OPERATORS[operator].values).filter(Boolean);
+  if (type !== "S" || operator === "begins_with" || !texts.length) return undefined;
+  if (texts.every((text) => !attempt(() => typedValue("N", text)).problem)) return "N";
+  return /^(true|false)$/i.test(value) ? "BOOL" : undefined;
 }
 
 /**
  * Return {operation, request} of a Scan or Query. Throws InputError if the form is not complete.
  *
- * `form.keys` has {operator, value, upper} for each key of the index, in order. `form.filters` adds `path` and `type`.
+ * `form.keys` has {operator, value, upper} for each key of the index, in order. `form.filters` adds `path`, `type`,
+ * and `truth` for a Boolean.
  */
 export function readCall(table, form) {
   const holders = new Placeholders();
@@ -114,16 +125,17 @@ export function readCall(table, form) {
   const request = { TableName: table.TableName, ...(index && { IndexName: index.IndexName }) };
   if (form.operation === "Query") {
     const conditions = keysOf(table, index).flatMap(({ name, type, role }, place) => {
-      const condition = form.keys[place];
-      if (condition?.value) return [comparison(holders, [name], type, condition)];
+      const condition = form.keys[place] ?? {};
+      if (condition.value || condition.operator === "between") return [comparison(holders, [name], type, condition)];
       if (role === "HASH") throw new InputError(`a query needs a value for the partition key ${quoted(name)}`);
+      if (isBegun(condition)) throw new InputError(`the condition on the sort key ${quoted(name)} needs a value`);
       return [];
     });
     request.KeyConditionExpression = conditions.join(" AND ");
     if (form.descending) request.ScanIndexForward = false;
   }
   const filters = form.filters
-    .filter(({ path, value }) => path.trim() || value)
+    .filter(isBegun)
     .map((filter) => {
       if (!filter.path.trim()) throw new InputError("a filter needs an attribute");
       return comparison(holders, parsePath(filter.path.trim()), filter.type, filter);
@@ -152,12 +164,29 @@ export function createCall(table, item) {
   };
 }
 
-/** Return the members that make a write fail unless the attributes `names` still are as in `read`, and then make `changes`. */
-function guardedChanges(read, names, changes) {
-  if (names.length > EXPRESSION_ATTRIBUTES_MAX) {
-    const members = (pairs, write) => Object.fromEntries(pairs.map(([name, value]) => [name, write(value)]));
-    const compared = names.slice(0, Math.max(EXPECTED_ATTRIBUTES_MAX, changes.length + 2));
-    const expected = compared.map((name) => [name, attribute(read, name)]);
+const valueAt = (item, steps) => steps.reduce((value, name) => value?.M && attribute(value.M, name), { M: item });
+
+/** Return the paths at which two maps differ. It enters at most `depth` levels of maps; a list or set differs as a whole. */
+function changedPaths(read, edited, depth = Infinity) {
+  return [...new Set([...Object.keys(read), ...Object.keys(edited)])].flatMap((name) => {
+    const [old, now] = [attribute(read, name), attribute(edited, name)];
+    if (depth && old?.M && now?.M) return changedPaths(old.M, now.M, depth - 1).map((steps) => [name, ...steps]);
+    return equal(old, now) ? [] : [[name]];
+  });
+}
+
+/** Each name in a path costs an expression as much room as an attribute does. */
+const lengthOf = (paths) => paths.flat().length;
+
+/**
+ * Return the members that make a write fail unless the values at `paths` still are as in `read`, and then make `changes`,
+ * which are [path, value]. Where they are too many for an expression, each path must be a single name.
+ */
+function guardedChanges(read, paths, changes) {
+  if (lengthOf(paths) > EXPRESSION_ATTRIBUTES_MAX) {
+    const members = (pairs, write) => Object.fromEntries(pairs.map(([[name], value]) => [name, write(value)]));
+    const compared = paths.slice(0, Math.max(EXPECTED_ATTRIBUTES_MAX, changes.length + 2));
+    const expected = compared.map((steps) => [steps, valueAt(read, steps)]);
     return {
       Expected: members(expected, (Value) => (Value ? { Value } : { Exists: false })),
       ...(changes.length && {
@@ -165,55 +194,61 @@ function guardedChanges(read, names, changes) {
       }),
     };
   }
-  const holders = new Placeholders(names.length > 40 ? 0 : 24);
+  const holders = new Placeholders(lengthOf(paths) > 40 ? 0 : 24);
   const set = changes
     .filter(([, value]) => value)
-    .map(([name, value]) => `${holders.name(name)} = ${holders.value(name, value)}`);
-  const removed = changes.filter(([, value]) => !value).map(([name]) => holders.name(name));
+    .map(([steps, value]) => `${holders.path(steps)} = ${holders.value(steps.at(-1), value)}`);
+  const removed = changes.filter(([, value]) => !value).map(([steps]) => holders.path(steps));
   const clauses = [set.length && `SET ${set.join(", ")}`, removed.length && `REMOVE ${removed.join(", ")}`].filter(
     Boolean,
   );
-  const conditions = names.map((name) => {
-    const value = attribute(read, name);
-    return value
-      ? `${holders.name(name)} = ${holders.value(`old_${name}`, value)}`
-      : `attribute_not_exists(${holders.name(name)})`;
+  const conditions = paths.flatMap((steps) => {
+    const value = valueAt(read, steps);
+    if (value) return `${holders.path(steps)} = ${holders.value(`old_${steps.at(-1)}`, value)}`;
+    const hasMap = steps.length > 1 ? [`attribute_exists(${holders.path(steps.slice(0, -1))})`] : [];
+    return [...hasMap, `attribute_not_exists(${holders.path(steps)})`];
   });
   return {
     ...(clauses.length && { UpdateExpression: clauses.join(" ") }),
-    ConditionExpression: conditions.join(" AND "),
+    ConditionExpression: [...new Set(conditions)].join(" AND "),
     ...holders.members(),
   };
 }
 
+const pathsOf = (item) => Object.keys(item).map((name) => [name]);
+
 /**
- * Return the UpdateItem that turns `read` into `edited`, or null if they are equal.
+ * Return the UpdateItem that makes the changes from `read` to `edited`, or null if they are equal.
  *
- * It fails if somebody has changed an attribute since it was read. No condition can see an attribute of unknown name,
- * so the item is not put whole: an attribute that somebody has added meanwhile stays.
+ * It writes only what was edited, and fails if somebody has changed that or deleted the item. So a program may go on
+ * changing other attributes, and other members of a map.
  */
 export function updateCall(table, read, edited) {
   const Key = keyOf(table, read);
-  const all = [...new Set([...Object.keys(read), ...Object.keys(edited)])];
-  const changed = all.filter((name) => !equal(attribute(read, name), attribute(edited, name)));
+  let changed = changedPaths(read, edited);
   if (!changed.length) return null;
-  if (changed.some((name) => Object.hasOwn(Key, name))) {
+  if (changed.some(([name]) => Object.hasOwn(Key, name))) {
     throw new InputError("an item's key cannot change. Copy the item, and then delete this one");
   }
-  const names = [...new Set([...Object.keys(Key), ...changed, ...all])];
-  const changes = changed.map((name) => [name, attribute(edited, name)]);
+  // A new member of a map takes a second condition, so paths get half of an expression.
+  if (lengthOf([...pathsOf(Key), ...changed]) > EXPRESSION_ATTRIBUTES_MAX / 2) changed = changedPaths(read, edited, 0);
+  const changes = changed.map((steps) => [steps, valueAt(edited, steps)]);
   return {
     operation: "UpdateItem",
-    request: { TableName: table.TableName, Key, ...guardedChanges(read, names, changes) },
+    request: { TableName: table.TableName, Key, ...guardedChanges(read, [...pathsOf(Key), ...changed], changes) },
   };
 }
+
+/** Whether the item `stored` has all the changes from `read` to `edited`. */
+export const hasChanges = (stored, read, edited) =>
+  changedPaths(read, edited).every((steps) => equal(valueAt(stored, steps), valueAt(edited, steps)));
 
 /** Return a DeleteItem that fails if one of the attributes in `read` has changed. */
 export function deleteCall(table, read) {
   const request = {
     TableName: table.TableName,
     Key: keyOf(table, read),
-    ...guardedChanges(read, Object.keys(read), []),
+    ...guardedChanges(read, pathsOf(read), []),
   };
   return { operation: "DeleteItem", request };
 }

@@ -93,6 +93,24 @@ export function fromHex(text) {
   return toBase64(Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16)));
 }
 
+const SHOWN_SIZE = /\(([\d,]+) bytes\)$/;
+
+/** Whether a text spells bytes as the console shows them: `de ad be ef`, perhaps with `(4 bytes)`. Base64 never does. */
+export const isShownHex = (text) => /^[0-9a-f]{2}(\s+[0-9a-f]{2})*…?(\s+\([\d,]+ bytes\))?$/i.test(text.trim());
+
+/** Return the base64 of bytes that a user has typed or pasted: as the console shows them, or else in base64. */
+export function typedBinary(text) {
+  if (!isShownHex(text)) return text;
+  const size = SHOWN_SIZE.exec(text.trim())?.[1].replaceAll(",", "");
+  const base64 = fromHex(text.trim().replace(SHOWN_SIZE, "").replace("…", ""));
+  if (text.includes("…") || (size && Number(size) !== base64Bytes(base64)))
+    throw new InputError(`${quoted(text)} is only a part of the bytes. Open the item, and copy the value there`);
+  return base64;
+}
+
+/** Return the normal value of type S, N or B that a user has typed into a field. */
+export const typedValue = (type, text) => normalValue({ [type]: type === "B" ? typedBinary(text) : text });
+
 function normalBase64(text) {
   try {
     return btoa(atob(text));
@@ -256,9 +274,17 @@ export function normalItem(table, item) {
 /** Return a value on one line of about `room` characters. The work does not grow with a large value's size. */
 export function preview(value, room = 80, isInner = false) {
   const [type, content] = Object.entries(value)[0];
-  if (type === "S") return isInner || !content ? `"${cut(content, room)}"` : cut(content, room);
-  if (type === "B")
-    return `${cut(toHex(content.slice(0, 16)), 23)} (${base64Bytes(content).toLocaleString("en")} bytes)`.trim();
+  if (type === "S") {
+    const start = cut(content, room);
+    if (isInner) return `"${start}"`;
+    // Otherwise `a` would look the same with a blank or a line break after it.
+    return /^$|^\s|\s$|[\t\n\r]/.test(start) ? JSON.stringify(start) : start;
+  }
+  if (type === "B") {
+    const shown = Math.max(8, Math.floor(room * 0.4)); // a list's cell has all of a 32-byte digest
+    const hex = cut(toHex(content.slice(0, 4 * shown)), 3 * shown - 1);
+    return `${hex} (${base64Bytes(content).toLocaleString("en")} bytes)`.trim();
+  }
   if (type === "NULL") return "null";
   if (type === "N" || type === "BOOL") return cut(String(content), room);
   let text = "";
