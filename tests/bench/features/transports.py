@@ -13,6 +13,7 @@ import msgspec
 
 from proto import dynamodb_pb2
 from proto.wire.translate import from_members, to_members
+from router.transports.http_connection import IDLE_TIMEOUT_S
 from router.transports.recognition import target_of
 from tests.bench.capacity.load import Pool, send
 from tests.bench.capacity.system import connected
@@ -44,6 +45,7 @@ class Http:
         self._stack.close()
         sockets = (connected(self._port) for _ in range(IN_FLIGHT_MAX))
         self._pool = self._stack.enter_context(closing(Pool(sockets, _whole_answer_in)))
+        self._connected_at = time.monotonic()
 
     def encode(self, operation: str, members: Members) -> bytes:
         body = msgspec.json.encode(members)
@@ -53,6 +55,8 @@ class Http:
         ).encode() + body
 
     def ask(self, requests: Sequence[bytes], in_flight: int) -> list[bytes]:
+        if time.monotonic() - self._connected_at > IDLE_TIMEOUT_S / 2:
+            self.reconnect()  # one cluster waits while the other is filled
         bodies, left = [b""] * len(requests), range(len(requests))
         deadline = time.monotonic() + REPEATING_S_MAX
         while True:
