@@ -206,6 +206,11 @@ class RestoreRow:
     version: int = 1
     stretch_moment: Moment | None = None
 
+    @property
+    def source_name(self) -> str:
+        """The name of the source table."""
+        return self.source_table_arn.rpartition("/")[2]
+
 
 def row_name(table_id: int) -> str:
     """The sort key of a table's `ArchiveRow`, and of its `RestoreRow`."""

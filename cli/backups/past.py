@@ -29,6 +29,7 @@ class PastTable(NamedTuple):
 
     A strong table has another one in each region, which are its `replica_uuids`. `dates_by_stamps` is false if the
     admin is too old to tell when another region wrote an item. `schema` lacks the secret: the admin makes the keys.
+    `erased_us` is the time of its last erasure, or 0.
     """
 
     name: str
@@ -37,6 +38,7 @@ class PastTable(NamedTuple):
     schema: KeySchema
     replica_uuids: tuple[str, ...] = ()
     dates_by_stamps: bool = False
+    erased_us: int = 0
 
 
 class PastMoment(NamedTuple):
@@ -193,4 +195,12 @@ def _table(table: admin_pb2.PastTable) -> PastTable:
         table.partition_name, table.partition_type, table.sort_name or None, table.sort_type or None
     )
     uuids = tuple(table.replica_uuids)
-    return PastTable(table.name, table.table_id, table.uuid, schema, uuids, table.dates_by_stamps)
+    return PastTable(
+        table.name,
+        table.table_id,
+        table.uuid,
+        schema,
+        uuids,
+        table.dates_by_stamps,
+        table.erased_us,
+    )

@@ -128,7 +128,17 @@ class _Rewind:
                 raise
             if flags.yes:
                 self._write_all(plan, description, rules)
+                is_erased = self._erased_us(keys, now_ms) != table.erased_us
                 starts.write(replace(start, has_ended=True, is_finished=report.exit_code() == 0))
+                if is_erased:
+                    raise CommandFailed(
+                        "items were erased during this rewind, which may have brought them back."
+                        " Run `quorate erase` for them again"
+                    )
+
+    def _erased_us(self, keys: list[AttributeValue], at_ms: int) -> int:
+        name = self._flags.table
+        return self._past.moment([name], at_ms, keys[:KEYS_AT_ONCE]).tables[name].erased_us
 
     def _time(self, flag: str, text: str) -> int:
         try:

@@ -4,6 +4,7 @@
         access                                   `AccessCopy`: its identities and policies, as they are now
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
+        erasures/<digest of the name>/           the records of a table's erasures (`erasures.py`)
         idle                                     `IdleWindows`: how far the tables without changes are
         kms/<key id>                             `KmsKey`: a built-in key
         tables/<uuid>/<window>/                  the folder of a window
@@ -12,6 +13,7 @@
             parts/<base name>/<number>           `Part`: items of a base copy, in the order of keys
             bases/<base name>                    `Base`, written when all its parts are there
             progress/<time>-<time>               `Progress`: how far each partition is; the last one counts
+        tables/<uuid>/copy-<digest>/             `parts/` and `bases/` of one backup, without erased items
 
     envelope = "QRA" · version u8 · BLAKE2b-128 of the rest · zstd of msgpack
 
@@ -277,7 +279,16 @@ def backup_key(home: str, backup_id: str) -> str:
 
 def listed_key(home: str, table_name: str, uuid: str = "") -> str:
     """The key of a `ListedArchive`; without `uuid`, the key prefix for all tables of this name."""
-    return f"{home}/archives/{blake2b(table_name.encode(), digest_size=8).hexdigest()}-{uuid}"
+    return f"{home}/archives/{_name_digest(table_name)}-{uuid}"
+
+
+def erasures_prefix(home: str, table_name: str = "") -> str:
+    """The key prefix of the records of a table's erasures; without a name, that of all tables."""
+    return f"{home}/erasures/{table_name and _name_digest(table_name) + '/'}"
+
+
+def _name_digest(table_name: str) -> str:
+    return blake2b(table_name.encode(), digest_size=8).hexdigest()
 
 
 def idle_key(home: str) -> str:

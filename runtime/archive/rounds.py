@@ -37,10 +37,14 @@ class Rounds:
         at_us: int,
         timeout_s: float = float("inf"),
         watermark: Watermark | None = None,
+        erased_us: int = 0,
     ) -> dict[int, ArchiveReport]:
         """Let partitions archive everything up to now and pass `at_us`. Return the reports that come in time."""
         deadline = asyncio.get_running_loop().time() + timeout_s
-        requests = (AskArchive(0, group, at_us, watermark=watermark) for group in groups)
+        requests = (
+            AskArchive(0, group, at_us, watermark=watermark, erased_us=erased_us)
+            for group in groups
+        )
         answers = await asyncio.gather(*(self._ask(each, deadline) for each in requests))
         return {group: each for group, each in zip(groups, answers, strict=True) if each}
 

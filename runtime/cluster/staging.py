@@ -64,7 +64,6 @@ async def _guard(stretch: CatalogClient, row: RestoreRow, moment: Moment) -> Row
         return update(replace(backup, version=backup.version + 1))
     archive = await stretch.fetch(ArchiveRow, row_name(moment.table_id))
     # In a stretch cluster that was restored meanwhile, the id may be that of another table.
-    source_name = row.source_table_arn.rpartition("/")[2]
-    if archive is None or not archive.period_days or archive.table_name != source_name:
+    if archive is None or not archive.period_days or archive.table_name != row.source_name:
         return None
     return unchanged(archive)

@@ -5,7 +5,8 @@
 The moment is that of the call. The router has chosen it if the table was archived already; otherwise this job does,
 as soon as the partitions record their changes. A backup whose moment cannot be had fails, and takes no other.
 
-A backup copies nothing that the archive has already. Its manifest keeps those objects from being deleted.
+A backup copies nothing that the archive has already. Its manifest keeps those objects from being deleted. Only
+in place of objects with erased items does it get copies (`erasures/clean_plans.py`).
 
 A backup is AVAILABLE only with every write that was acknowledged before it was asked for. While a table's KMS key
 cannot be used, its partitions cannot archive their last changes. The backup then waits for the key, and so does the
@@ -18,6 +19,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.cuts import Cuts, Lost, gap, window_from
+from admin.control.backups.erasures.clean_plans import CleanPlans
 from admin.control.backups.home import Home
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import NotYet, Waits
@@ -56,6 +58,7 @@ class BackupJobs:
         partitions: PartitionLifecycle,
         reconciler: ArchiveReconciler,
         cuts: Cuts,
+        clean_plans: CleanPlans,
         home: Home,
         wall_clock: Callable[[], float],
     ) -> None:
@@ -63,6 +66,7 @@ class BackupJobs:
         self._partitions = partitions
         self._reconciler = reconciler
         self._cuts = cuts
+        self._clean_plans = clean_plans
         self._home = home
         self._wall_clock = wall_clock
 
@@ -104,6 +108,7 @@ class BackupJobs:
                 row = _next(_counted(row, advanced), at_us=at_us)
                 await self._catalog.write([update(row)])
             plan = await self._plan(table, at_us, advanced)
+            plan = await self._clean_plans.cleaned(table, row, plan)
         except Lost as error:
             if is_last or (not row.cluster_backup and is_unanswered(asked_ms, self._now_ms())):
                 await self._catalog.write([update(_next(row, at_us=0))])

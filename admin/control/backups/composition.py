@@ -4,6 +4,9 @@ from admin.control.backups.backup_jobs import BackupJobs
 from admin.control.backups.bulk_puts.jobs import BulkPutJobs
 from admin.control.backups.cuts import Cuts
 from admin.control.backups.deletes import Deletes
+from admin.control.backups.erasures.clean_plans import CleanPlans
+from admin.control.backups.erasures.holders import Holders
+from admin.control.backups.erasures.records import ErasureRecords
 from admin.control.backups.exports.jobs import ExportJobs
 from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
@@ -34,6 +37,8 @@ class Backups(Feature):
         publisher: Reads back what partitions archive, and writes their progress.
         reconciler: Keeps archives going.
         cuts: Reads moments.
+        erasures: Keeps the records of erasures in the store.
+        holders: Lists what still holds erased items.
         moments: Finds the moments that callers name.
         loads: Fills tables.
         long_steps: Limits the steps that move data.
@@ -68,6 +73,8 @@ class Backups(Feature):
             platform.registry,
         )
         self.cuts = Cuts(catalog.view, self.reconciler, home, wall_clock)
+        self.erasures = ErasureRecords(catalog, home)
+        self.holders = Holders(catalog.view, self.cuts, home, wall_clock)
         self.moments = Moments(catalog, self.reconciler, survey, platform.now, wall_clock)
         self.loads = Loads(
             catalog, client, partitions, wall_clock, on_demand_partitions, split_bytes
@@ -77,17 +84,26 @@ class Backups(Feature):
             self.reconciler,
             Sweeper(catalog, home, self.deletes, context.platform.deletion_clock),
             OldRecords(catalog, home, context.platform.deletion_clock),
+            self.erasures,
         )
         staging = None
         if context.stretch is not None:
             staging = Staging(catalog, context.stretch, region, wall_clock)
             periods = RecoveryPeriods(catalog, context.stretch, region, wall_clock)
             self.reconcilers = (*self.reconcilers, periods, staging)
+        clean_plans = CleanPlans(self.cuts, home, self.long_steps)
         self._backups = BackupJobs(
-            catalog, partitions, self.reconciler, self.cuts, home, wall_clock
+            catalog, partitions, self.reconciler, self.cuts, clean_plans, home, wall_clock
         )
         self._restores = RestoreJobs(
-            catalog, self.cuts, self.loads, self.long_steps, platform.now, wall_clock, staging
+            catalog,
+            self.cuts,
+            self.erasures,
+            self.loads,
+            self.long_steps,
+            platform.now,
+            wall_clock,
+            staging,
         )
         buckets, steps = platform.buckets, self.long_steps
         self._exports = ExportJobs(

@@ -1,5 +1,6 @@
 """Reads a table's items at one moment for jobs and calls, after waiting until the store has that moment."""
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from math import inf
@@ -7,13 +8,16 @@ from typing import Final, NoReturn
 
 import msgspec
 
+from admin.control.backups.erasures.records import records_for
 from admin.control.backups.home import Home
 from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import Waits
 from catalog.backups.rows import Moment, Window
 from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
-from datamodel.items.key_encoding import KEYSPACE_SIZE
+from catalog.erasures.rows import ErasureRow
+from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema
+from runtime.archive.erasures import NOTHING_ERASED, Erased
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
@@ -64,6 +68,7 @@ class Cuts:
     """Reads moments. Every call raises `StoreError` when the store fails, and may be repeated.
 
     While a table is locked, its moments cannot be fixed and its items cannot be read: that raises `KeyMissing`.
+    Whatever reads items takes the result of `erased`, and leaves those out.
     """
 
     def __init__(
@@ -72,8 +77,12 @@ class Cuts:
         reconciler: ArchiveReconciler,
         home: Home,
         wall_clock: Callable[[], float],
+        *,
+        knows_erasures: bool = True,
     ) -> None:
+        """Create it. Without `knows_erasures` it has only the store's records, as a new cluster does."""
         self._view = view
+        self._knows_erasures = knows_erasures
         self._reconciler = reconciler
         self._home = home
         self._wall_clock = wall_clock
@@ -166,6 +175,21 @@ class Cuts:
     def _now_ms(self) -> int:
         return int(self._wall_clock() * 1000)
 
+    async def erased(
+        self, moment: Moment, schema: KeySchema, *names: str, from_us: int | None = None
+    ) -> Erased:
+        """Return the erasures that apply to a fixed moment of a table, or with `from_us` to its times from then on.
+
+        `names` are as in `records_for`. Raises `Lost` if a record cannot be read, whatever loss is accepted.
+        """
+        own = self._view.rows(ErasureRow).values() if self._knows_erasures else ()
+        from_us = moment.at_us if from_us is None else from_us
+        try:
+            rows = await records_for(self._home, own, moment, from_us, *names)
+        except Damaged as error:
+            raise Lost(f"The record of an erasure cannot be read: {error}") from error
+        return Erased(rows, schema) if rows else NOTHING_ERASED
+
     async def whole_plan(self, moment: Moment) -> Plan:
         """Return a fixed moment's plan. Raises `Lost` if it lacks objects, or old items that it needs."""
         plan = await self.plan(moment)
@@ -214,6 +238,7 @@ class Cuts:
     async def items(
         self,
         moment: Moment,
+        erased: Erased,
         after: bytes = b"",
         on_loss: Callable[[str], None] | None = None,
         throttle: Throttle | None = None,
@@ -225,10 +250,16 @@ class Cuts:
         """
         reader = self._reader(moment, await self.plan(moment, 0, ranges), on_loss, throttle, ranges)
         async for items in self._checked(moment, reader.items(after)):
-            yield items
+            if kept := await _kept(items, erased, moment):
+                yield kept
 
     async def items_in(
-        self, moment: Moment, plan: Plan, keys: KeyRange, on_loss: Callable[[str], None]
+        self,
+        moment: Moment,
+        erased: Erased,
+        plan: Plan,
+        keys: KeyRange,
+        on_loss: Callable[[str], None],
     ) -> AsyncGenerator[list[ArchivedItem], None]:
         """Yield a range of the items of a fixed moment's plan, like `items`, from the pieces that have it."""
         pieces = [
@@ -239,7 +270,7 @@ class Cuts:
         reader = self._reader(moment, msgspec.structs.replace(plan, pieces=pieces), on_loss)
         # A reader begins behind a key, and every key of the range is behind this one.
         async for page in self._checked(moment, reader.items(keys.start[:-1])):
-            if items := between(page, *keys):
+            if items := await _kept(between(page, *keys), erased, moment):
                 yield items
             if not keys.overlaps(page[-1].key, None):
                 return
@@ -254,17 +285,17 @@ class Cuts:
         except Damaged as error:
             raise Lost(str(error)) from error
 
-    async def item(self, moment: Moment, key: bytes) -> bytes | None:
+    async def item(self, moment: Moment, erased: Erased, key: bytes) -> bytes | None:
         """Return the body that the item with a keyspace key had at a fixed moment, if any. Raises `Lost`."""
-        found = [items async for items in self.items(moment, ranges=KeyRanges.of_key(key))]
+        found = [items async for items in self.items(moment, erased, ranges=KeyRanges.of_key(key))]
         return found[0][0].body if found else None
 
     async def versions(
-        self, until: Moment, key: bytes, since_us: int, now: Callable[[], float]
+        self, until: Moment, erased_us: int, key: bytes, since_us: int, now: Callable[[], float]
     ) -> Versions:
         """Return an item's newest versions up to a fixed moment, and after an earlier time of its window.
 
-        `now` gives monotonic seconds. Raises `Lost`.
+        `erased_us` is the item's `Erased.until_us`, and `now` gives monotonic seconds. Raises `Lost`.
         """
         plan = await self.plan(until, until.at_us - 1, KeyRanges.of_key(key))
         reader, period = self._reader(until, plan, None), (since_us, until.at_us)
@@ -275,27 +306,39 @@ class Cuts:
         except Damaged as error:
             raise Lost(str(error)) from error
         self._check_key(until)
-        return found
+        return found._replace(versions=[v for v in found.versions if v.time_us > erased_us])
 
     async def differences(
         self,
         since: Moment,
         until: Moment,
+        erased: Erased,
         after: bytes = b"",
         ranges: KeyRanges | None = None,
         by_stamps: ByStamps | None = None,
+        *,
+        tells_deletions: bool = False,
     ) -> AsyncGenerator[list[Difference], None]:
-        """Yield the items written after one fixed moment and up to another, in key order. Raises `Lost`."""
+        """Yield the items written after one fixed moment and up to another, in key order. Raises `Lost`.
+
+        See `Erased.differences` for `tells_deletions`.
+        """
         if since.folder != until.folder:
             times = f"{shown_time(since.at_us)} and {shown_time(until.at_us)}"
             raise Lost(f"The archive has a gap between {times}")
         reader = self._reader(
             until, await self.plan(until, since.at_us, ranges), None, None, ranges
         )
+        period = since.at_us, until.at_us if by_stamps is None else by_stamps.until_us
         try:
-            async for differences in reader.differences(since.at_us, after, by_stamps):
+            async for found in reader.differences(since.at_us, after, by_stamps):
                 self._check_key(until)
-                yield differences
+                if not erased.rows:
+                    yield found
+                elif kept := await asyncio.to_thread(
+                    erased.differences, found, *period, tells_deletions=tells_deletions
+                ):
+                    yield kept
         except Damaged as error:
             raise Lost(str(error)) from error
 
@@ -324,6 +367,12 @@ class Cuts:
             for loss in plan.losses:
                 on_loss(loss)
         return PlanReader(self._home.store, plan, tell, throttle, ranges)
+
+
+async def _kept(items: list[ArchivedItem], erased: Erased, moment: Moment) -> list[ArchivedItem]:
+    if not erased.count(moment.at_us):
+        return items
+    return (await asyncio.to_thread(erased.sort_out, items, moment.at_us))[0]
 
 
 def window_from(windows: Sequence[Window], at_us: int) -> Window | None:

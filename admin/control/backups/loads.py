@@ -24,8 +24,9 @@ from catalog.job_kinds import DELETE_TABLE, Step
 from catalog.rows import JobRow, PartitionRow
 from catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
-from proto.wire.feed_messages import CAUSE_LOAD, Cause
+from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD, Cause
 from proto.wire.messages import (
+    DELETE,
     PUT,
     RESULTS_FORGOTTEN,
     Action,
@@ -201,6 +202,14 @@ class Loads:
         prefix = table_range(table.table_id)[0]
         actions = [Action(PUT, prefix + item.key, item.body, item.size) for item in items]
         for reason in await self.write(table, actions, CAUSE_LOAD, {}):
+            if reason is not _DONE:
+                raise NotYet(reason.message)
+
+    async def delete(self, table: TableDescription, items: Sequence[ArchivedItem]) -> None:
+        """Delete items with distinct keys, after `settle`. Raises as `put`."""
+        prefix = table_range(table.table_id)[0]
+        actions = [Action(DELETE, prefix + item.key, b"", 0) for item in items]
+        for reason in await self.write(table, actions, CAUSE_CLIENT, {}):
             if reason is not _DONE:
                 raise NotYet(reason.message)
 

@@ -27,6 +27,7 @@ from admin.control.tables.partitions import PartitionLifecycle
 from catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
 from catalog.backups.times import AHEAD_US_MAX, spoiled_at
+from catalog.erasures.rows import ErasureRow
 from catalog.global_tables.watching import Watch, states
 from catalog.jobs import rules_job
 from catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
@@ -162,6 +163,14 @@ class ArchiveReconciler(Reconciler):
             ):
                 self.schedule.wake()
 
+        self._erased_us: dict[str, int] = {}  # the last erasure, by the table's name
+
+        def handle_erasure(_old: ErasureRow | None, new: ErasureRow | None) -> None:
+            if new is not None and new.at_us > self._erased_us.get(new.table_name, 0):
+                self._erased_us[new.table_name] = new.at_us
+                self.schedule.wake()
+
+        catalog.watch(ErasureRow, handle_erasure)
         catalog.watch(TableDescription, handle_table)
         catalog.watch(ArchiveRow, handle_archive)
         catalog.watch(BackupRow, handle_backup)
@@ -380,7 +389,10 @@ class ArchiveReconciler(Reconciler):
         self, table: TableDescription, at_us: int, watermark: Watermark | None
     ) -> Advanced:
         groups = [row.group for row in self._catalog.view.partitions(table.table_id)]
-        reports = await self._rounds.reports(groups, at_us, watermark=watermark)
+        erased_us = self._erased_us.get(table.name, 0)
+        reports = await self._rounds.reports(
+            groups, at_us, watermark=watermark, erased_us=erased_us
+        )
         present = self._catalog.view.tables_by_id.get(table.table_id, table)
         if present.is_fenced or has_items_elsewhere(present):
             # The reports' times may be later than writes that the other cluster has taken.

@@ -9,6 +9,8 @@
 The new table has its source's secret, so the items come in its own order. Those with plain keys get new keys, and
 are sorted in rounds (`sorting.py`). The job then notes the last old key of each round.
 
+`fill` leaves out erased items. If an erasure comes meanwhile, `settle` reads the source again and deletes them.
+
 A restore that cannot be right fails: its table is deleted, and its row says why. If the source is in the stretch
 cluster, `begin` has a staging table filled there, and `fill` reads that (`strong_tables/staging.py`).
 """
@@ -18,10 +20,11 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from admin.control.backups.cuts import Cuts, Lost, lost, told
-from admin.control.backups.key_ranges import KeyRange, Span, Written
+from admin.control.backups.erasures.records import ErasureRecords
+from admin.control.backups.key_ranges import ALL_KEYS, KeyRange, Span, Written
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
 from admin.control.backups.sorting import next_round
@@ -33,12 +36,15 @@ from catalog.rows import JobRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key
-from runtime.archive.formats import ArchivedItem
+from runtime.archive.erasures import NOTHING_ERASED, Erased
+from runtime.archive.formats import ArchivedItem, BaseName, Damaged
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
 from runtime.encryption.objects import KeyMissing
 
 log = logging.getLogger(__name__)
 
+_ERASURES: Final = "erasures"
+"""The job's argument: how many erasures the table is known to obey."""
 
 _Pages: TypeAlias = AsyncIterator[list[ArchivedItem]]
 _Read: TypeAlias = Callable[[KeyRange], _Pages]
@@ -97,6 +103,7 @@ class RestoreJobs:
         self,
         catalog: CatalogClient,
         cuts: Cuts,
+        erasures: ErasureRecords,
         loads: Loads,
         long_steps: LongSteps,
         now: Callable[[], float],
@@ -107,6 +114,7 @@ class RestoreJobs:
         self._staging = staging
         self._catalog = catalog
         self._cuts = cuts
+        self._erasures = erasures
         self._loads = loads
         self._long_steps = long_steps
         self._now = now
@@ -130,8 +138,8 @@ class RestoreJobs:
             if job.step == Step.FILL:
                 with self._long_steps.turn(is_restore=True):
                     return await self._fill(job, row, table)
-            await self._settle(job, row, table)
-        except (Lost, KeyMissing) as error:
+            return await self._settle(job, row, table)
+        except (Lost, KeyMissing, Damaged) as error:
             await self._fail(job.job_id, row.table_id, str(error))
         return None
 
@@ -142,14 +150,33 @@ class RestoreJobs:
             if plan.losses and not moment.accepts_loss:
                 raise lost(plan.losses)
             moment, size_bytes = replace(moment, at_us=plan.at_us), plan.size_bytes
+            erased, _ = await self._erased(replace(row, moment=moment), table)
+            if row.source_name == table.name:
+                # Under another name they would apply to this cluster's own table of the source's name.
+                await self._erasures.adopt(moment, table.name)
         else:
             staged = await self._stretch_staging().fill(row, table)
             moment, size_bytes = replace(row.moment, at_us=staged.moment.at_us), staged.size_bytes
-        args = {**job.args, "size_bytes": size_bytes}
+            erased = (
+                NOTHING_ERASED  # the stretch cluster obeys its records, and `settle` this region's
+            )
+        args = {**job.args, "size_bytes": size_bytes, _ERASURES: len(erased.rows)}
         following = replace(job, step=Step.PLACE, args=args, version=job.version + 1)
         fixed = replace(row, moment=moment, version=row.version + 1)
         await self._catalog.write([update(following), update(fixed)])
         return following
+
+    async def _erased(self, row: RestoreRow, table: TableDescription) -> tuple[Erased, int]:
+        """Return the erasures that a restore obeys, and the time by which it judges its items.
+
+        The deletions of an erasure may be among the losses. The oldest base copy counts then, not the moment.
+        """
+        at_us = row.moment.at_us
+        if row.losses:
+            names = (BaseName.of(each.base) for each in (await self._cuts.plan(row.moment)).pieces)
+            at_us = min([at_us, *(name.time_us for name in names if name)])
+        tables = row.source_name, table.name
+        return await self._cuts.erased(row.moment, table.key_schema, *tables, from_us=at_us), at_us
 
     def _stretch_staging(self) -> Staging:
         if self._staging is None:
@@ -162,7 +189,10 @@ class RestoreJobs:
             plan = await self._cuts.plan(row.moment)
             # A range that began within a piece would read all the changes of that piece once more.
             bounds = [piece.start[KEYSPACE_SIZE:] for piece in plan.pieces]
-            read = partial(self._cuts.items_in, row.moment, plan, on_loss=filling.losses.append)
+            erased, _ = await self._erased(row, table)
+            read = partial(
+                self._cuts.items_in, row.moment, erased, plan, on_loss=filling.losses.append
+            )
             await self._write(table, read, bounds, filling)
         else:
             staging = self._stretch_staging()
@@ -225,8 +255,12 @@ class RestoreJobs:
             await self._loads.fill_sorted(table, sorter)
             await filling.count(span)
 
-    async def _settle(self, job: JobRow, row: RestoreRow, table: TableDescription) -> None:
+    async def _settle(self, job: JobRow, row: RestoreRow, table: TableDescription) -> JobRow | None:
         writes = await self._loads.settle(table)
+        erased, at_us = await self._erased(row, table)
+        if len(erased.rows) != job.args.get(_ERASURES, 0):
+            with self._long_steps.turn(is_restore=True):
+                return await self._erase(job, row, table, erased, at_us)
         found = await self._loads.measure(table)
         if found != (row.item_count, row.size_bytes):
             raise Lost(
@@ -234,6 +268,33 @@ class RestoreJobs:
                 f"{row.item_count} of {row.size_bytes}"
             )
         await self._end(job, row, "", writes)
+        return None
+
+    async def _erase(
+        self, job: JobRow, row: RestoreRow, table: TableDescription, erased: Erased, at_us: int
+    ) -> JobRow:
+        """Delete a source's erased items from the table, which takes no late put any more, and count the others."""
+        pages: _Pages
+        if row.stretch_moment is None:
+            pages = self._cuts.items(row.moment, NOTHING_ERASED)
+        else:
+            staging = self._stretch_staging()
+            pages = staging.items(table, (await staging.fill(row, table)).table_id, ALL_KEYS)
+        item_count = size_bytes = 0
+        async for page in pages:
+            kept, gone = await asyncio.to_thread(erased.sort_out, page, at_us)
+            if gone:
+                await self._loads.delete(table, await asyncio.to_thread(_rekeyed, table, gone))
+            item_count += len(kept)
+            size_bytes += sum(item.size for item in kept)
+        await self._loads.wait_out()  # a late deletion must not meet a client's write
+        args = {**job.args, _ERASURES: len(erased.rows)}
+        following = replace(job, args=args, version=job.version + 1)
+        counted = replace(
+            row, item_count=item_count, size_bytes=size_bytes, version=row.version + 1
+        )
+        await self._catalog.write([update(following), update(counted)])
+        return following
 
     async def _fail(self, job_id: str, table_id: int, failure: str) -> None:
         """Fail a restore at whatever step it is, unless another admin has ended it."""

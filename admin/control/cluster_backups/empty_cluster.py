@@ -64,7 +64,9 @@ class EmptyCluster:
         keys.store = store = own.with_keys(keys, self._note_object)
         self.context = replace(context, archive_store=store)
         home = replace(tables.home, given=store)
-        self.cuts = Cuts(context.catalog.view, tables.reconciler, home, context.wall_clock)
+        self.cuts = Cuts(
+            context.catalog.view, tables.reconciler, home, context.wall_clock, knows_erasures=False
+        )
 
     def target(self, region: str, account_id: str) -> Target:
         """Return it as the target of a restore, with the region and the account of the cluster that it replaces."""

@@ -316,7 +316,10 @@ class Verifier:
         losses: list[str] = []
         moment = replace(source.moment, accepts_loss=True)
         try:
-            async for items in empty.cuts.items(moment, on_loss=losses.append, throttle=throttle):
+            erased = await empty.cuts.erased(moment, source.table.key_schema, source.table.name)
+            async for items in empty.cuts.items(
+                moment, erased, on_loss=losses.append, throttle=throttle
+            ):
                 found.item_count += len(items)
                 found.size_bytes += sum(item.size for item in items)
         except Lost as error:

@@ -163,6 +163,7 @@ class _Archive:
         self._unchecked: int | None = replica.feed_position
         self._is_broken = False
         self._is_copying = False
+        self._erased_us = 0
         self._trouble = ""
         self._segment = ""
         self._watermarks = Watermarks()
@@ -182,6 +183,7 @@ class _Archive:
 
     async def answer(self, link: Link, request: AskArchive) -> None:
         replica = self.replica
+        self._erased_us = max(self._erased_us, request.erased_us)
         if replica.status.is_leading:
             replica.deciding.follow(request.at_us)
             if request.watermark is not None:
@@ -382,7 +384,7 @@ class _Archive:
         if (
             not self._is_copying
             and not self._is_broken
-            and is_due(self._stands, self.replica.size_bytes)
+            and is_due(self._stands, self.replica.size_bytes, self._erased_us)
         ):
             self._is_copying = True
             self._dependencies.spawn(self._copy())

@@ -1,7 +1,7 @@
 """Base copies: all items of a partition at one position of its feed, read from a snapshot beside the traffic.
 
 A restore reads a base copy and the changes since. So a new copy is due when these changes are as large as the
-partition, or a day old. A partition without changes is never copied again.
+partition, a day old, or may include an erasure's deletions. A partition without changes is never copied again.
 
 A copy goes on from a new snapshot when its own expires. If the partition has changed by then, the rest becomes a
 *piece* of its own: a `Base` with a narrower range and a later position. Readers combine pieces as they combine
@@ -46,12 +46,16 @@ _Item: TypeAlias = tuple[bytes, bytes, int]
 """Keyspace key, body, and size by DynamoDB's rule."""
 
 
-def is_due(archived: Archived, size_bytes: int) -> bool:
-    """Whether a partition of this size needs a base copy."""
+def is_due(archived: Archived, size_bytes: int, erased_us: int) -> bool:
+    """Whether a partition of this size needs a base copy. `erased_us` is the time of its table's last erasure.
+
+    The copy after an erasure waits until the deletions are archived, so that it needs no segment from before.
+    """
     return (
         not archived.base_us
         or archived.changed_bytes >= max(size_bytes, CHANGED_BYTES_MIN)
         or (archived.changed_bytes > 0 and archived.closed_us - archived.base_us >= AGE_US_MAX)
+        or (archived.changed_bytes > 0 and archived.base_us <= erased_us < archived.closed_us)
     )
 
 

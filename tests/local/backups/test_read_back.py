@@ -7,6 +7,7 @@ from catalog.backups.rows import Moment, RestoreRow
 from catalog.backups.times import restorable
 from router.tables import management
 from runtime.archive import listing
+from runtime.archive.erasures import NOTHING_ERASED
 from runtime.objects.memory import MemoryStore
 from runtime.objects.store import StoreRefused
 from storagenode.workers.archive.uploads import Uploads
@@ -274,7 +275,12 @@ async def test_the_store_alone_has_an_idle_table_as_far_as_a_busy_one():
             window = listed.row.windows[-1]
             assert window.latest_us > written_us
             moment = Moment(0, window.latest_us, window.folder)
-            assert len([each async for each in admin_of(db).backups.cuts.items(moment)]) == 1
+            assert (
+                len(
+                    [each async for each in admin_of(db).backups.cuts.items(moment, NOTHING_ERASED)]
+                )
+                == 1
+            )
 
 
 @on_loop

@@ -7,6 +7,7 @@ from typing import Any
 
 from admin.control.backups.cuts import Cuts, Lost
 from catalog.backups.rows import ArchiveRow, Moment, Window, row_name
+from runtime.archive.erasures import NOTHING_ERASED
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.objects.store import StoreError
 from tests.simulation.archives.store import SimStore
@@ -74,11 +75,11 @@ class Readers:
         async def read(cuts: Cuts) -> None:
             after = b""
             # In two goes, as a job that is taken over.
-            async for items in cuts.items(moment, after, lose):
+            async for items in cuts.items(moment, NOTHING_ERASED, after, lose):
                 reading.items.update((item.key, item.body) for item in items)
                 after = items[-1].key
                 break
-            async for items in cuts.items(moment, after, lose):
+            async for items in cuts.items(moment, NOTHING_ERASED, after, lose):
                 if items[0].key <= after:
                     self._world.note("read-twice", (moment, items[0].key))
                 reading.items.update((item.key, item.body) for item in items)
@@ -95,8 +96,8 @@ class Readers:
         reading = Reading(until, self._truth.items_at(self.table_id, since.at_us))
 
         async def read(cuts: Cuts) -> None:
-            async for differences in cuts.differences(since, until):
-                for key, old, new, time_us, _ in differences:
+            async for differences in cuts.differences(since, until, NOTHING_ERASED):
+                for key, old, new, time_us, *_ in differences:
                     if (
                         reading.items.pop(key, None) != old
                         or not since.at_us < time_us <= until.at_us

@@ -8,6 +8,7 @@ import pytest
 from catalog.backups.rows import Moment
 from catalog.json_rows import table_of_text
 from runtime.archive import listing
+from runtime.archive.erasures import NOTHING_ERASED
 from runtime.archive.formats import home_in
 from runtime.archive.overlay import Overlay
 from tests.local.database import HERE, THERE, on_loop, started
@@ -57,7 +58,11 @@ async def test_moments_and_backups_hold_what_they_held(archive):
         assert len(expected["moments"]) == 3
         for at_us, items in expected["moments"].items():
             moment = Moment(0, int(at_us), listed.row.windows[0].folder)
-            assert [json.loads(i.body) async for some in cuts.items(moment) for i in some] == items
+            assert [
+                json.loads(i.body)
+                async for some in cuts.items(moment, NOTHING_ERASED)
+                for i in some
+            ] == items
 
         (backup,) = await listing.backups(store, home)
         await restore(db, backup)

@@ -5,7 +5,8 @@
     COPY   write the data files, and note each in the row
     CLOSE  write the manifests
 
-The row fixes the content of an object before it is written, so a step that is done twice writes the same.
+The row fixes the content of an object before it is written, so a step that is done twice writes the same. If an
+erasure has come by the time of CLOSE, the data files are deleted, and COPY begins again.
 """
 
 import logging
@@ -33,6 +34,7 @@ from catalog.rows import JobRow
 from datamodel.files.export_layout import DataFile, ExportLayout
 from datamodel.files.export_lines import ExportLines
 from datamodel.items.items import decode_item, item_size
+from runtime.archive.erasures import Erased
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, remove, update
 from runtime.objects.store import Bucket, Buckets, ObjectStore, StoreError
@@ -42,6 +44,8 @@ log = logging.getLogger(__name__)
 ARCHIVE_DAMAGED: Final = "ArchiveDamaged"
 """The FailureCode, unknown to AWS, of an export whose items the archive cannot give."""
 FAILURE_LENGTH_MAX: Final = 4000
+_ERASURES: Final = "erasures"
+"""The job's argument: how many erasures applied when COPY began."""
 
 
 class ExportJobs:
@@ -82,11 +86,15 @@ class ExportJobs:
                     await store.put(_layout(row).key("_started"), b"")
                     return await self._go_to(Step.OPEN, job, row)
                 case Step.OPEN:
-                    return await self._go_to(Step.COPY, job, await self._fixed(row))
+                    return await self._begin_copy(job, await self._fixed(row))
                 case Step.COPY:
                     with self._long_steps.turn():
                         row = await self._copy(row, store)
                     return await self._go_to(Step.CLOSE, job, replace(row, ended_ms=self._now(row)))
+                case _ if len((await self._erased(row)).rows) != job.args.get(_ERASURES, 0):
+                    await store.delete([_layout(row).data_key(n) for n in range(len(row.files))])
+                    empty = replace(row, files=(), after=b"", item_count=0, size_bytes=0)
+                    return await self._begin_copy(job, empty)
                 case _:
                     await self._close(job, row, store)
         except Lost as lost:
@@ -108,6 +116,15 @@ class ExportJobs:
             [update(following), update(replace(row, version=row.version + 1))]
         )
         return following
+
+    async def _erased(self, row: ExportRow) -> Erased:
+        first = row.moment if row.period is None else row.period.since
+        with own_store():
+            return await self._cuts.erased(first, row.schema, row.table_name)
+
+    async def _begin_copy(self, job: JobRow, row: ExportRow) -> JobRow:
+        args = {**job.args, _ERASURES: len((await self._erased(row)).rows)}
+        return await self._go_to(Step.COPY, replace(job, args=args), row)
 
     async def _fixed(self, row: ExportRow) -> ExportRow:
         with own_store():
@@ -141,13 +158,17 @@ class ExportJobs:
         has_old_images = period is not None and period.view == "NEW_AND_OLD_IMAGES"
         lines = ExportLines(row.schema, row.export_format == "ION", has_old_images, selection)
         after = row.after or (bounds[0][:-1] if bounds else b"")
+        erased = await self._erased(row)
         files: DataFiles[Any]
         batches: AsyncGenerator[list[Any], None]
         if period is None:
-            batches = _within(self._cuts.items(row.moment, after), bounds)
+            batches = _within(self._cuts.items(row.moment, erased, after), bounds)
             files = DataFiles(batches, after, lambda item: lines.of_item(item.body), _item_sizes)
         else:
-            batches = _within(self._cuts.differences(period.since, row.moment, after), bounds)
+            changes = self._cuts.differences(
+                period.since, row.moment, erased, after, tells_deletions=True
+            )
+            batches = _within(changes, bounds)
             files = DataFiles(
                 batches,
                 after,

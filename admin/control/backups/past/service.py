@@ -113,9 +113,12 @@ class PastReads:
                 for name in request.table_names
             ]
             at_ms = request.at_ms or await self._moments.present_ms(tables)
+            chosen = admin_pb2.ChosenMoment(at_ms=at_ms)
             for table in tables:
-                await self._moment(table, at_ms)
-            return admin_pb2.ChosenMoment(at_ms=at_ms, tables=map(_described, tables))
+                moment = await self._moment(table, at_ms)
+                erased = await self._cuts.erased(moment, table.key_schema, table.name, from_us=0)
+                chosen.tables.append(_described(table, erased.last_us))
+            return chosen
 
     async def items(
         self, request: admin_pb2.ReadItemsRequest, context: Any
@@ -124,7 +127,8 @@ class PastReads:
         async with _serving(self._streams, context):
             table, _ = await self._open(request.table_name, request.table_id, ())
             moment = await self._moment(table, request.at_ms)
-            async with aclosing(self._cuts.items(moment, request.after)) as batches:
+            erased = await self._cuts.erased(moment, table.key_schema, table.name)
+            async with aclosing(self._cuts.items(moment, erased, request.after)) as batches:
                 async for batch in batches:
                     for page in _pages(batch, lambda item: len(item.body)):
                         bodies = [item.body for item in page]
@@ -151,7 +155,10 @@ class PastReads:
             ranges = KeyRanges(chosen) if chosen else None
             named = {start[KEYSPACE_SIZE:]: value for (start, _), value in chosen.items()}
             by_stamps = ByStamps(until.at_us, watermark)
-            reading = self._cuts.differences(since, arrived, request.after, ranges, by_stamps)
+            erased = await self._cuts.erased(since, table.key_schema, table.name)
+            reading = self._cuts.differences(
+                since, arrived, erased, request.after, ranges, by_stamps
+            )
             async with aclosing(reading) as batches:
                 async for batch in batches:
                     for page in _pages(
@@ -202,13 +209,17 @@ class PastReads:
         key = encode_key(archived.table_id, archived.key_schema, attributes)
         versions: list[Version] = []
         from_us = page.until_us
+        earliest = Moment(page.table_id, window.earliest_us, window.folder)
+        erased = await self._cuts.erased(earliest, table.key_schema, table.name)
         if from_us > window.earliest_us:
             until = Moment(page.table_id, page.until_us, window.folder)
-            versions, from_us = await self._cuts.versions(until, key, window.earliest_us, self._now)
+            versions, from_us = await self._cuts.versions(
+                until, erased.until_us(attributes), key, window.earliest_us, self._now
+            )
         page.versions.extend(await asyncio.to_thread(lambda: list(map(_shown, versions))))
         page.next_until_us = from_us
         if from_us == window.earliest_us:
-            body = await self._cuts.item(Moment(page.table_id, from_us, window.folder), key)
+            body = await self._cuts.item(earliest, erased, key)
             page.versions.append(_shown(Version(body, from_us), begins_window=True))
             page.next_until_us = min(windows[-2].latest_us, from_us - 1) if windows[:-1] else 0
 
@@ -349,7 +360,7 @@ def _shown(version: Version, *, begins_window: bool = False) -> admin_pb2.ItemVe
     )
 
 
-def _described(table: TableDescription) -> admin_pb2.PastTable:
+def _described(table: TableDescription, erased_us: int) -> admin_pb2.PastTable:
     schema = table.key_schema
     return admin_pb2.PastTable(
         name=table.name,
@@ -361,6 +372,7 @@ def _described(table: TableDescription) -> admin_pb2.PastTable:
         sort_type=schema.sort_type,
         replica_uuids=_replica_uuids(table),
         dates_by_stamps=True,
+        erased_us=erased_us,
     )
 
 

@@ -31,7 +31,9 @@ READS_AT_ONCE: Final = 8
 RUN_OBJECTS: Final = 64
 """The mean length of a run. The cache takes about 300 bytes for each, so 5 MB for a million objects."""
 
-_FOLDERS_OF_A_HOME: Final = frozenset({"archives", "backups", "clusters", "kms", "tables"})
+_FOLDERS_OF_A_HOME: Final = frozenset(
+    {"archives", "backups", "clusters", "erasures", "kms", "tables"}
+)
 
 
 class _Keys(NamedTuple):

@@ -1,0 +1,126 @@
+"""Keeps the records of erasures in the catalog and in the backup store, so that either can be lost or set back."""
+
+import logging
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from admin.control.backups.home import Home
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
+from catalog.backups.rows import Moment
+from catalog.erasures.rows import ErasureRow, rows_prefix
+from runtime.archive.erasures import (
+    erasure_key,
+    merged,
+    newest_keys,
+    read_erasure,
+    read_erasures,
+    write_erasure,
+)
+from runtime.archive.formats import Damaged, erasures_prefix, home_in
+from runtime.archive.identity import watch_identity
+from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
+from runtime.objects.store import StoreError
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 3600.0
+"""Seconds between runs that no change has caused. They only find copies that somebody has removed or damaged."""
+RETRY_S: Final = (1.0, 5.0, 30.0)
+WRITE_ATTEMPTS: Final = 5
+
+
+async def records_for(
+    home: Home, own: Iterable[ErasureRow], moment: Moment, from_us: int, *names: str
+) -> tuple[ErasureRow, ...]:
+    """Return the records from a time on that apply to a moment. Raises `StoreError` and `Damaged`.
+
+    Args:
+        home: This cluster's, whose records count for all the names.
+        own: The records in this cluster's catalog.
+        moment: The records of the cluster that has archived it count for the first name.
+        from_us: Earlier erasures are left out.
+        names: The table's name, and that of a table into which it is restored.
+    """
+    known = [row for row in own if row.table_name in names and row.at_us >= from_us]
+    places = set() if home.given is None else {(home.folder, name) for name in names}
+    if source := moment.backup or moment.folder:
+        places.add((home_in(source), names[0]))
+    found = list(known)
+    for folder, name in sorted(places):
+        found += await read_erasures(home.store, folder, name, from_us, known)
+    return merged(found)
+
+
+class ErasureRecords(Reconciler):
+    """The reconciler that gives each side the records that only the other has."""
+
+    name = "records of erasures"
+
+    def __init__(self, catalog: CatalogClient, home: Home) -> None:
+        self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
+        self._catalog = catalog
+        self._home = home
+        self._whole: set[tuple[str, str]] = set()  # the copies that were read, with their ETags
+        catalog.watch(ErasureRow, self.schedule.wake)
+        watch_identity(catalog, self.schedule.wake)
+
+    async def publish(self, row: ErasureRow) -> None:
+        """Return once the store, if there is one, has a record. Raises `StoreError` and `Damaged`."""
+        if self._home.given is not None:
+            await write_erasure(self._home.store, self._home.folder, row)
+
+    async def adopt(self, moment: Moment, table_name: str) -> None:
+        """Make the records of a table this cluster's own, if the moment is another cluster's.
+
+        Raises `StoreError`, `Damaged`, `CatalogUnavailable` and `WriteConflict`.
+        """
+        source = home_in(moment.backup or moment.folder)
+        if source and source != self._home.folder:
+            for row in await read_erasures(self._home.store, source, table_name, 0):
+                await self._learn(row)
+
+    async def reconcile(self) -> None:
+        """Compare the two sides."""
+        if self._home.given is None:
+            return
+        if self._home.why_not:
+            self.schedule.run_again()
+            return
+        try:
+            await self._compare()
+        except (StoreError, Damaged) as error:
+            self.schedule.run_again()
+            log.warning("the records of erasures are not copied", extra={"reason": str(error)})
+
+    async def _compare(self) -> None:
+        store, home = self._home.store, self._home.folder
+        rows = {erasure_key(home, row): row for row in self._catalog.view.rows(ErasureRow).values()}
+        etags = {each.key: each.etag async for each in store.objects(erasures_prefix(home))}
+        for key, row in rows.items():
+            if key not in etags:
+                await self.publish(row)
+            elif (key, etags[key]) not in self._whole:
+                try:
+                    await read_erasure(store, key)
+                    self._whole.add((key, etags[key]))
+                except Damaged:
+                    await self.publish(row)
+        if etags.keys() - rows.keys():
+            for key in await newest_keys(store, erasures_prefix(home)):
+                if key not in rows:
+                    await self._learn(await read_erasure(store, key))
+
+    async def _learn(self, row: ErasureRow) -> None:
+        """Enter a record into the catalog, or raise the time that it has there."""
+
+        async def plan() -> WritePlan[None]:
+            name = rows_prefix(row.table_name) + row.erasure_id
+            known = await self._catalog.fetch(ErasureRow, name)
+            if known is None:
+                return [insert(replace(row, version=1))], None
+            later = replace(known, at_us=row.at_us, version=known.version + 1)
+            return [update(later)] if known.at_us < row.at_us else [], None
+
+        await self._catalog.change(plan, WRITE_ATTEMPTS)

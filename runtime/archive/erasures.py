@@ -1,0 +1,184 @@
+"""The records of erasures in the backup store, and what they take out of a table's past.
+
+    <home>/erasures/<digest of the table's name>/<time>-<erasure id>    `StoredErasure`
+
+No such object is changed or deleted. A record whose time is raised gets a further one.
+
+An erasure's time is that of its last deletion. So a moment up to that time loses all items with its partition keys,
+and a later moment is read as it is: the archive has the deletions, and what else it has under those keys is new.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from catalog.erasures.rows import ErasureRow, erases_key
+from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.items import decode_item, encode_item
+from datamodel.items.key_encoding import KeySchema, key_of
+from datamodel.items.partial_items import open_item
+from runtime.archive.chains import Chain
+from runtime.archive.formats import (
+    ArchivedItem,
+    Damaged,
+    NewerArchive,
+    Piece,
+    encode_document,
+    erasures_prefix,
+)
+from runtime.archive.listing import read_object
+from runtime.archive.reading import Difference
+from runtime.objects.store import NoSuchObject, ObjectStore
+
+VERSION: Final = 1
+
+
+class StoredErasure(msgspec.Struct, frozen=True):
+    """The copy of a record. `row` is the msgpack of an `ErasureRow`, which is decoded once the version is known."""
+
+    version: int
+    row: bytes
+
+
+def erasure_key(home: str, row: ErasureRow) -> str:
+    """Return the key of a record's copy. A table's keys sort by time."""
+    return f"{erasures_prefix(home, row.table_name)}{row.at_us:020d}-{row.erasure_id}"
+
+
+async def write_erasure(store: ObjectStore, home: str, row: ErasureRow) -> None:
+    """Write a record's copy and read it back. Raises `StoreError` and `Damaged`."""
+    key = erasure_key(home, row)
+    await store.put(key, encode_document(StoredErasure(VERSION, msgspec.msgpack.encode(row))))
+    await read_erasure(store, key)
+
+
+async def read_erasure(store: ObjectStore, key: str) -> ErasureRow:
+    """Read a record's copy. Raises `StoreError`, and `Damaged` also if it is missing or in another's place."""
+    try:
+        stored = await read_object(store, key, StoredErasure)
+        if stored.version != VERSION:
+            raise NewerArchive(f"{key} has version {stored.version}, which needs a newer release")
+        row = msgspec.msgpack.decode(stored.row, type=ErasureRow)
+    except NoSuchObject as error:
+        raise Damaged(f"{key} is missing") from error
+    except msgspec.MsgspecError as error:
+        raise Damaged(f"{key} holds something else") from error
+    if key != erasure_key(key.rpartition("/erasures/")[0], row):
+        raise Damaged(f"{key} holds another erasure")
+    return row
+
+
+async def newest_keys(store: ObjectStore, prefix: str, after: str = "") -> list[str]:
+    """List the newest copy of each record below a prefix. Raises `StoreError`."""
+    newest = {}
+    async for each in store.objects(prefix, after):
+        folder, _, name = each.key.rpartition("/")
+        newest[folder, name.partition("-")[2] or name] = each.key
+    return list(newest.values())
+
+
+async def read_erasures(
+    store: ObjectStore, home: str, table_name: str, from_us: int, known: Iterable[ErasureRow] = ()
+) -> list[ErasureRow]:
+    """Return a cluster's records for a table name, from a time on. Those that are `known` are not read again.
+
+    Raises as `read_erasure`: a reader that passed over a record would bring its items back.
+    """
+    prefix, rows = erasures_prefix(home, table_name), {erasure_key(home, row): row for row in known}
+    keys = await newest_keys(store, prefix, f"{prefix}{from_us:020d}")
+    return [rows.get(key) or await read_erasure(store, key) for key in keys]
+
+
+def merged(rows: Iterable[ErasureRow]) -> tuple[ErasureRow, ...]:
+    """Return each erasure once, with its latest time; the earliest erasure first."""
+    ordered = sorted(rows, key=lambda row: (row.at_us, row.erasure_id))
+    last = {row.erasure_id: row for row in ordered}
+    return tuple(row for row in ordered if last[row.erasure_id] is row)
+
+
+async def has_changes_until(store: ObjectStore, piece: Piece, at_us: int, until_us: int) -> bool:
+    """Whether a segment of a moment's piece has a change up to an earlier time. Raises `StoreError`.
+
+    If none has, the piece's objects hold nothing that was deleted up to then: its base copy is later, or else the
+    same as at that time.
+    """
+    for run in piece.runs:
+        async for each in Chain(run, piece.start, piece.end, at_us, lambda _: None).slices(store):
+            if each.name.first_us <= until_us:
+                return True
+    return False
+
+
+@dataclass(frozen=True, slots=True)
+class Erased:
+    """The erasures that a reader of one table obeys. Pure.
+
+    Attributes:
+        rows: Their records.
+        schema: The table's key schema; None only without `rows`.
+    """
+
+    rows: tuple[ErasureRow, ...] = ()
+    schema: KeySchema | None = None
+
+    @property
+    def last_us(self) -> int:
+        """The time of the last of them; 0 if there is none."""
+        return max((row.at_us for row in self.rows), default=0)
+
+    def count(self, at_us: int) -> int:
+        """Return how many of them apply to a moment."""
+        return sum(at_us <= row.at_us for row in self.rows)
+
+    def until_us(self, key: Mapping[str, AttributeValue]) -> int:
+        """Return the time up to which an item with these key attributes is erased; 0 if it never was."""
+        if self.schema is None:
+            return 0
+        value = key[self.schema.partition_name]
+        return max((row.at_us for row in self.rows if row.keys.matches(value)), default=0)
+
+    def sort_out(
+        self, items: Sequence[ArchivedItem], at_us: int
+    ) -> tuple[list[ArchivedItem], list[ArchivedItem]]:
+        """Return those of a moment's items that are kept, and those that are erased."""
+        if self.schema is None:
+            return list(items), []
+        name = self.schema.partition_name
+        kept: list[ArchivedItem] = []
+        erased: list[ArchivedItem] = []
+        last, chosen = None, kept
+        for item in items:
+            # The items of one partition key come together.
+            if (value := open_item(item.body, (name,))[name]) != last:
+                last, chosen = value, erased if erases_key(self.rows, value, at_us) else kept
+            chosen.append(item)
+        return kept, erased
+
+    def differences(
+        self, found: Iterable[Difference], since_us: int, until_us: int, *, tells_deletions: bool
+    ) -> list[Difference]:
+        """Return a period's differences as if the erased items had never been there.
+
+        With `tells_deletions`, an erased item that the period has deleted remains, with only its key attributes as
+        the old item. Whoever keeps a copy of the table by such differences would otherwise keep the item.
+        """
+        kept = []
+        for each in found:
+            body = each.new or each.old or each.any_body
+            if body is None or self.schema is None:
+                kept.append(each)
+                continue
+            erased_us = self.until_us(open_item(body, (self.schema.partition_name,)))
+            if since_us > erased_us:
+                kept.append(each)
+            elif each.new is not None and until_us > erased_us:
+                kept.append(Difference(each.key, None, each.new, each.time_us))
+            elif each.new is None and tells_deletions:
+                key = encode_item(key_of(self.schema, decode_item(body)))
+                kept.append(Difference(each.key, key, None, each.time_us))
+        return kept
+
+
+NOTHING_ERASED: Final = Erased()
