@@ -208,7 +208,7 @@ class Loads:
     async def delete(self, table: TableDescription, items: Sequence[ArchivedItem]) -> None:
         """Delete items with distinct keys, after `settle`. Raises as `put`."""
         prefix = table_range(table.table_id)[0]
-        actions = [Action(DELETE, prefix + item.key, b"", 0) for item in items]
+        actions = [Action(DELETE, prefix + item.key, b"{}") for item in items]
         for reason in await self.write(table, actions, CAUSE_CLIENT, {}):
             if reason is not _DONE:
                 raise NotYet(reason.message)

@@ -1,0 +1,310 @@
+"""Whatever reads the past leaves out what a record says was erased, and new backups do not hold it.
+
+The tests write the record and delete the items themselves, so that they choose the order of events.
+"""
+
+import asyncio
+import os
+
+import pytest
+
+from admin.control.backups import loads
+from admin.control.backups.erasures import clean_plans
+from admin.control.backups.loads import Loads
+from catalog.backups.rows import BackupRow, RestoreRow
+from catalog.erasures.rows import ErasureRow
+from datamodel.items.erased_keys import erased_keys
+from runtime.archive import erasures
+from runtime.cluster.catalog import insert, remove
+from storagenode.workers.archive import archiver
+from tests.local.backups.bucket_jobs import (
+    admin_of,
+    ended_export,
+    export,
+    lines_under,
+    recoverable,
+    settle,
+    since,
+    start_export,
+)
+from tests.local.backups.operators import operated
+from tests.local.backups.test_archives import DAY, a_moment, passes_until
+from tests.local.backups.test_key_conversions import convert, plain_and_recoverable
+from tests.local.database import on_loop, started
+from tests.local.rewinding.past.reading import reading
+from tests.support.pinned_objects import all_bodies, pinned_bodies
+
+ERASED, NEIGHBOURS = ["t17#a", "t17#b"], ["t1#a", "t170#a"]
+PRIVATE = "private"
+
+
+async def fill(db):
+    for key in ERASED:
+        await db.put(key, v={"S": PRIVATE})
+    for key in NEIGHBOURS:
+        await db.put(key, v={"S": "kept"})
+
+
+async def erase(db, name="items"):
+    admin = admin_of(db)
+    for key in ERASED:
+        await db.call("DeleteItem", TableName=name, Key={"pk": {"S": key}})
+    keys = erased_keys("S", os.urandom(16), [], [{"S": "t17#"}])
+    row = ErasureRow(name, os.urandom(8).hex(), keys, int(db.now() * 1e6) + 1000)
+    await admin.backups.erasures.publish(row)
+    await admin.catalog.write([insert(row)])
+    await db.advance(1)
+    return row
+
+
+async def back_up(db, name="before"):
+    made = await db.on_table("CreateBackup", BackupName=name)
+    await settle(db)
+    return made["BackupDetails"]["BackupArn"]
+
+
+async def values(db, name):
+    await settle(db)
+    items = (await db.call("Scan", TableName=name))["Items"]
+    return {item["pk"]["S"]: item["v"]["S"] for item in items}
+
+
+async def from_backup(db, arn, name):
+    await db.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName=name)
+    return await values(db, name)
+
+
+async def from_time(db, at, name):
+    members = {"SourceTableName": "items", "TargetTableName": name, "RestoreDateTime": at}
+    await db.call("RestoreTableToPointInTime", **members)
+    return await values(db, name)
+
+
+async def pinned(db, name):
+    admin = admin_of(db)
+    (row,) = (each for each in admin.catalog.view.rows(BackupRow).values() if each.name == name)
+    return await pinned_bodies(admin.backups.home.store, row.manifest)
+
+
+def pause(monkeypatch, owner, method):
+    """Hold up the first call of a method. Returns the events of its start and of its release."""
+    real, reached, released = getattr(owner, method), asyncio.Event(), asyncio.Event()
+
+    async def paused(*arguments):
+        if not reached.is_set():
+            reached.set()
+            await released.wait()
+        return await real(*arguments)
+
+    monkeypatch.setattr(owner, method, paused)
+    return reached, released
+
+
+KEPT = dict.fromkeys(NEIGHBOURS, "kept")
+
+
+@pytest.mark.parametrize("is_converted", [False, True])
+@on_loop
+async def test_restores_leave_out_the_erased_and_keep_later_writes(is_converted):
+    async with started() as db:
+        await (plain_and_recoverable if is_converted else recoverable)(db)
+        await fill(db)
+        arn, before = await back_up(db), await a_moment(db)
+        assert len(await from_backup(db, arn, "unerased")) == 4
+        if is_converted:
+            await convert(db)
+        await erase(db)
+        await db.put(ERASED[0], v={"S": "new"})
+        after = await a_moment(db)
+        assert await from_backup(db, arn, "one") == await from_time(db, before, "two") == KEPT
+        assert await from_time(db, after, "three") == KEPT | {ERASED[0]: "new"}
+
+
+@on_loop
+async def test_items_changes_and_history_leave_out_the_erased():
+    async with reading() as past:
+        db = past.database
+        empty = await past.now()
+        await fill(db)
+        before = await past.now()
+        await erase(db)
+        between = await past.now()
+        await past.put(**{ERASED[0]: "new", NEIGHBOURS[0]: "changed"})
+        now = await past.now()
+        assert await past.items(before) == KEPT
+        later = {ERASED[0]: (None, "new"), NEIGHBOURS[0]: ("kept", "changed")}
+        assert await past.changes(before, now) == await past.changes(between, now) == later
+        assert await past.changes(before, between) == {}
+        assert sorted(await past.changes(empty, before)) == NEIGHBOURS
+        assert await past.history(ERASED[0]) == ["new", None]
+        assert await past.history(ERASED[1]) == [None]
+        assert await past.history(NEIGHBOURS[0]) == ["changed", "kept", None]
+
+
+@on_loop
+async def test_exports_leave_out_the_erased_but_tell_of_their_deletion():
+    async with started() as db:
+        await recoverable(db)
+        bucket = db.buckets.make("out")
+        await fill(db)
+        before = await a_moment(db)
+        await erase(db)
+        await db.put(ERASED[0], v={"S": "new"})
+        await db.advance(1000)
+        whole = await export(db, ExportTime=before, S3Prefix="whole")
+        keys = sorted(
+            line["Item"]["pk"]["S"]
+            for line in lines_under(
+                bucket, "whole/AWSDynamoDB/" + whole["ExportArn"].rpartition("/")[2] + "/data/"
+            )
+        )
+        assert (keys, whole["ItemCount"]) == (NEIGHBOURS, 2)
+        await export(db, S3Prefix="some", **since(before, ExportViewType="NEW_AND_OLD_IMAGES"))
+        lines = lines_under(bucket, "some/AWSDynamoDB/data/")
+        images = {
+            each["Keys"]["pk"]["S"]: (each.get("OldImage"), each.get("NewImage")) for each in lines
+        }
+        assert images == {
+            ERASED[0]: (None, {"pk": {"S": ERASED[0]}, "v": {"S": "new"}}),
+            ERASED[1]: ({"pk": {"S": ERASED[1]}}, None),
+        }
+
+
+@on_loop
+async def test_an_export_under_way_begins_again(monkeypatch):
+    async with started() as db:
+        await recoverable(db)
+        bucket = db.buckets.make("out")
+        await fill(db)
+        reached, released = pause(monkeypatch, bucket, "upload")
+        begun = await start_export(db)
+        await reached.wait()
+        await erase(db)
+        released.set()
+        assert (await ended_export(db, begun))["ItemCount"] == 2
+        keys = sorted(line["Item"]["pk"]["S"] for line in lines_under(bucket, "/data/"))
+        assert keys == NEIGHBOURS
+
+
+@pytest.mark.parametrize("method", ["put", "settle"])
+@on_loop
+async def test_a_restore_under_way_deletes_what_it_has_written(monkeypatch, method):
+    monkeypatch.setattr(loads, "LATE_S", 0)
+    async with started() as db:
+        await recoverable(db)
+        await fill(db)
+        arn = await back_up(db)
+        reached, released = pause(monkeypatch, Loads, method)
+        await db.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="copy")
+        await reached.wait()
+        await erase(db)
+        released.set()
+        assert await values(db, "copy") == KEPT
+        (row,) = admin_of(db).catalog.view.rows(RestoreRow).values()
+        assert (row.status, row.item_count) == ("COMPLETED", 2)
+
+
+@pytest.mark.parametrize("has_new_bases", [False, True])
+@on_loop
+async def test_a_later_backup_pins_nothing_erased(monkeypatch, has_new_bases):
+    monkeypatch.setattr(clean_plans, "PART_BYTES", 1)
+    if not has_new_bases:
+        monkeypatch.setattr(archiver, "is_due", lambda archived, *_: not archived.base_us)
+    async with started() as db:
+        await recoverable(db)
+        await fill(db)
+        await back_up(db)
+        row, admin = await erase(db), admin_of(db)
+        for _ in range(4):
+            await db.advance(10)
+        await db.put(ERASED[0], v={"S": "new"})
+        arn = await back_up(db, "after")
+        assert PRIVATE.encode() in await pinned(db, "before")
+        assert PRIVATE.encode() not in (bodies := await pinned(db, "after"))
+        assert b"kept" in bodies
+        assert any("/copy-" in key for key in db.archive_store.content) != has_new_bases
+        holders = await admin.backups.holders.of(row)
+        assert [(each.kind, each.name[:6]) for each in holders] == [
+            ("archive", "items"),
+            ("backup", "before"),
+        ]
+        days = (holders[0].last_ms - row.at_us / 1000) / 1000 / DAY
+        assert (round(days), holders[1].last_ms) == (35 if has_new_bases else 36, 0)
+        await db.advance(2 * DAY)  # with sweeps
+        assert await from_backup(db, arn, "copy") == KEPT | {ERASED[0]: "new"}
+        await db.call("DeleteBackup", BackupArn=arn)
+        await passes_until(db, lambda: not any("/copy-" in key for key in db.archive_store.content))
+
+
+@on_loop
+async def test_the_archive_holds_nothing_erased_after_its_last_day():
+    async with started() as db:
+        await recoverable(db)
+        await fill(db)
+        row, admin = await erase(db), admin_of(db)
+        for _ in range(4):
+            await db.advance(10)
+        (holder,) = await admin.backups.holders.of(row)
+        store = admin.backups.home.store
+        assert PRIVATE.encode() in await all_bodies(store)
+        await db.advance(holder.last_ms / 1000 - db.now() + 60)
+        for _ in range(2):
+            await db.advance(3700)
+        assert PRIVATE.encode() not in await all_bodies(store)
+        assert b"kept" in await all_bodies(store)
+        assert await admin.backups.holders.of(row) == []
+
+
+@on_loop
+async def test_each_side_gets_back_a_record_that_it_has_lost():
+    async with started() as db:
+        await recoverable(db)
+        row, admin = await erase(db), admin_of(db)
+        content, key = (
+            db.archive_store.content,
+            erasures.erasure_key(admin.backups.home.folder, row),
+        )
+        for damaged in ({}, {key: b"damaged"}):
+            del content[key]
+            content.update(damaged)
+            await db.advance(3700)
+            assert await erasures.read_erasure(admin.backups.home.store, key) == row
+        await admin.catalog.write([remove(row)])
+        await passes_until(db, lambda: list(admin.catalog.view.rows(ErasureRow).values()) == [row])
+
+
+@on_loop
+async def test_a_new_cluster_obeys_the_store_and_keeps_the_record(tmp_path):
+    async with operated(tmp_path) as old:
+        await recoverable(old.database)
+        await fill(old.database)
+        await old.done("backup", "before")
+        row = await erase(old.database)
+    async with operated(tmp_path) as new:
+        verified = await new.quorate(
+            "backups", "verify", "before", "--from", old.home.partition("/")[2], "--json"
+        )
+        assert (verified.code, '"item_count": 2' in verified.out) == (0, True), verified
+        await new.done("restore", "before")
+        assert await values(new.database, "items") == KEPT
+        assert list(new.admin.catalog.view.rows(ErasureRow).values()) == [row]
+        copy = tmp_path / erasures.erasure_key(new.home, row)
+        await passes_until(new.database, copy.exists)
+
+
+@pytest.mark.parametrize("fault", ["damaged", "newer"])
+@on_loop
+async def test_a_record_that_cannot_be_read_fails_a_restore(tmp_path, monkeypatch, fault):
+    async with operated(tmp_path) as old:
+        await recoverable(old.database)
+        await fill(old.database)
+        await old.done("backup", "before")
+        with monkeypatch.context() as patch:
+            patch.setattr(erasures, "VERSION", 1 + (fault == "newer"))
+            row = await erase(old.database)
+    if fault == "damaged":
+        (tmp_path / erasures.erasure_key(old.home, row)).write_bytes(b"damaged")
+    async with operated(tmp_path) as new:
+        ran = await new.quorate("restore", "before", "--accept-loss")
+        assert ran.code == 1
+        assert "The record of an erasure cannot be read" in ran.out + ran.err
