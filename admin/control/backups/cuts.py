@@ -8,7 +8,6 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from admin.control.backups.erasures.records import records_for
 from admin.control.backups.home import Home
 from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
@@ -17,8 +16,8 @@ from catalog.backups.rows import Moment, Window
 from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
 from catalog.erasures.rows import ErasureRow
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema
-from runtime.archive.erasures import NOTHING_ERASED, Erased
-from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
+from runtime.archive.erasures import NOTHING_ERASED, Erased, merged, read_erasures
+from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress, home_in
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
 from runtime.archive.losses import shown_time
@@ -180,15 +179,25 @@ class Cuts:
     ) -> Erased:
         """Return the erasures that apply to a fixed moment of a table, or with `from_us` to its times from then on.
 
-        `names` are as in `records_for`. Raises `Lost` if a record cannot be read, whatever loss is accepted.
+        `names` are the table's, and that of a table into which it is restored. This cluster's records count for
+        both, and those of the cluster that has archived the moment for the first.
+
+        Raises:
+            Lost: A record cannot be read, whatever loss is accepted.
         """
         own = self._view.rows(ErasureRow).values() if self._knows_erasures else ()
         from_us = moment.at_us if from_us is None else from_us
+        known = [row for row in own if row.table_name in names and row.at_us >= from_us]
+        home, rows = self._home, list(known)
+        places = set() if home.given is None else {(home.folder, name) for name in names}
+        if source := moment.backup or moment.folder:
+            places.add((home_in(source), names[0]))
         try:
-            rows = await records_for(self._home, own, moment, from_us, *names)
+            for folder, name in sorted(places):
+                rows += await read_erasures(home.store, folder, name, from_us, known)
         except Damaged as error:
             raise Lost(f"The record of an erasure cannot be read: {error}") from error
-        return Erased(rows, schema) if rows else NOTHING_ERASED
+        return Erased(merged(rows), schema) if rows else NOTHING_ERASED
 
     async def whole_plan(self, moment: Moment) -> Plan:
         """Return a fixed moment's plan. Raises `Lost` if it lacks objects, or old items that it needs."""

@@ -1,6 +1,6 @@
 """What an erasure means for the backup store.
 
-    records.py      keeps the records in both the catalog and the store, and finds those that a reader obeys
+    records.py      keeps the records in both the catalog and the store
     clean_plans.py  keeps a new backup from pinning objects with erased items
     holders.py      lists what still holds erased items, and until when
 

@@ -1,7 +1,6 @@
 """Keeps the records of erasures in the catalog and in the backup store, so that either can be lost or set back."""
 
 import logging
-from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -12,7 +11,6 @@ from catalog.backups.rows import Moment
 from catalog.erasures.rows import ErasureRow, rows_prefix
 from runtime.archive.erasures import (
     erasure_key,
-    merged,
     newest_keys,
     read_erasure,
     read_erasures,
@@ -29,28 +27,6 @@ INTERVAL_S: Final = 3600.0
 """Seconds between runs that no change has caused. They only find copies that somebody has removed or damaged."""
 RETRY_S: Final = (1.0, 5.0, 30.0)
 WRITE_ATTEMPTS: Final = 5
-
-
-async def records_for(
-    home: Home, own: Iterable[ErasureRow], moment: Moment, from_us: int, *names: str
-) -> tuple[ErasureRow, ...]:
-    """Return the records from a time on that apply to a moment. Raises `StoreError` and `Damaged`.
-
-    Args:
-        home: This cluster's, whose records count for all the names.
-        own: The records in this cluster's catalog.
-        moment: The records of the cluster that has archived it count for the first name.
-        from_us: Earlier erasures are left out.
-        names: The table's name, and that of a table into which it is restored.
-    """
-    known = [row for row in own if row.table_name in names and row.at_us >= from_us]
-    places = set() if home.given is None else {(home.folder, name) for name in names}
-    if source := moment.backup or moment.folder:
-        places.add((home_in(source), names[0]))
-    found = list(known)
-    for folder, name in sorted(places):
-        found += await read_erasures(home.store, folder, name, from_us, known)
-    return merged(found)
 
 
 class ErasureRecords(Reconciler):
