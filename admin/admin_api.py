@@ -51,6 +51,7 @@ from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
 from admin.control.watching.advice.service import Advisor
+from admin.control.watching.usage.service import UsageReader
 from admin.triggers.composition import TriggersFeature
 from catalog.rows import CATALOG_GROUP
 from datamodel.signatures.verification import SKEW_S_MAX
@@ -104,6 +105,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         replicas: ReplicaSurvey,
         advisor: Advisor,
         slow_requests: SlowRequestReader,
+        usage: UsageReader | None = None,
         past: PastReads | None = None,
         stretch: StretchConnection | None = None,
         inspect: Callable[..., Inspection] | None = None,
@@ -125,6 +127,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self._key_conversion = key_conversion
         self.triggers = triggers
         self.advisor = advisor
+        self._usage = usage
         self.past = past
         self.slow_requests = slow_requests
         self.inspect = inspect
@@ -294,6 +297,14 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
     ) -> admin_pb2.AdviseResponse:
         """Price the last days, and say what needs attention."""
         return await self.advisor.advise(request, context)
+
+    async def Usage(  # noqa: N802
+        self, request: admin_pb2.UsageRequest, context: Any
+    ) -> AsyncIterator[admin_pb2.UsageResponse]:
+        """Sum a month by table or by tag."""
+        assert self._usage is not None
+        async for answer in self._usage.usage(request, context):
+            yield answer
 
     async def CollectBundle(  # noqa: N802
         self, request: admin_pb2.CollectBundleRequest, context: Any

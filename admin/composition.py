@@ -45,6 +45,7 @@ from admin.control.strong_tables.composition import StrongTablesFeature
 from admin.control.tables.composition import TablesFeature
 from admin.control.watching.advice.service import Advisor
 from admin.control.watching.composition import WatchingFeature
+from admin.control.watching.usage.service import UsageReader
 from admin.triggers.composition import TriggersFeature
 from admin.triggers.context import TriggerContext, TriggerOptions
 from catalog.access_rows import AuthMode
@@ -365,6 +366,7 @@ class Admin:
             triggers=self.triggers,
             replicas=self.replicas,
             advisor=self._advisor(options, platform),
+            usage=UsageReader(self.catalog, self.history, platform.wall_clock),
             past=self._past_reads(options, platform),
             slow_requests=SlowRequestReader(context, self.gate, inspect),
             inspect=inspect,

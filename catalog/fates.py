@@ -214,7 +214,7 @@ IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
     }.items()
     for kind in kinds
 }
-"""What a key conversion does to each kind of row. Metrics are recorded by name, and DAX caches by id."""
+"""What a key conversion does to each kind of row. Metrics and usage are recorded by name, and DAX caches by id."""
 
 STRONG_FATES: Final = (
     Fate("the settings of strong tables", _SELECTED, _RESTORED, _REPAIRED, _UNTOUCHED),
@@ -235,6 +235,7 @@ HIDDEN_FATES: Final[dict[str, dict[str, Fate]]] = {
     },
     HISTORY_TABLE: {
         "dashboard": Fate("dashboards", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
+        "usage": Fate("sums of usage", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
         "": Fate("metrics", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     },
 }

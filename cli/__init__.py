@@ -11,6 +11,7 @@
     operating/     `quorate status`, `drain`, `recover` and the other commands for nodes and partitions
     access/        the commands for keys, certificates, encryption and the audit trail
     advice/        `quorate advise`
+    usage/         `quorate usage`
     analytics/     `quorate sql` and `parquet`
     applying/      `quorate apply`
     backups/       the commands for backups and restores

@@ -84,6 +84,7 @@ _BY_TASK: dict[str, dict[str, _Adder]] = {
         "triggers": _from("operating.parser", "add_triggers"),
         "slow-requests": _from("diagnosing.slow_requests_parser", "add_slow_requests"),
         "advise": _from("advice.parser", "add_advise"),
+        "usage": _from("usage.parser", "add_usage"),
         "bench": _from("benchmarking.parser", "add_bench"),
     },
     "change the cluster": {

@@ -10,6 +10,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     scaling/     Application Auto Scaling
     triggers/    Lambda, and the streaming destinations of tables
     advice/      what traffic would cost on AWS, and what an operator should check
+    usage/       the daily sums of units and bytes
 
 What a service stores is in the folder of the same name in `catalog/`. `router/services/` serves the APIs.
 """

@@ -20,6 +20,7 @@ _NUMERIC = frozenset(
     }
     | {"TERM", "COMMIT", "APPLIED", "LAG", "EPOCH", "REPLICA", "READS/S", "WRITES/S", "SHARE"}
     | {"MS", "AT MS", "ATTEMPTS"}
+    | {"TABLES", "READ UNITS", "WRITE UNITS", "RCU-HOURS", "WCU-HOURS", "MEAN BYTES"}
 )
 
 

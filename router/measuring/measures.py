@@ -29,6 +29,7 @@ from services.metrics.series import (
     series_of,
 )
 from services.metrics.summaries import Summary
+from services.usage.holdings import life_of
 
 log = logging.getLogger(__name__)
 
@@ -86,6 +87,8 @@ class Measures:
 
     def _attach(self, entry: TableEntry) -> None:
         rows = self._catalog.view.rows(InsightRow)
+        if (own := entry.usage.tally) is not None and own in self._awake:
+            self._take(own)  # under the tags and indexes that the table has had so far
         before, watched, tallies = self._rules.pop(entry.name, {}), {}, []
         for number, usage in ((0, entry.usage), *entry.index_usages.items()):
             if usage.tally is None:
@@ -103,6 +106,7 @@ class Measures:
             if rules is not None:
                 watched[tally] = rules
         tallies[0].indexes = tallies[1:]
+        tallies[0].owner = life_of(entry.description), entry.description.tags
         entry.usage.is_watched = bool(watched)
         if watched:
             self._rules[entry.name] = watched
@@ -178,9 +182,12 @@ class Measures:
             latencies, values = tally.latencies, tally.values
             tally.latencies, tally.values = {}, {}
             before, tally.counted = tally.counted, (tally.meters[0].used, tally.meters[1].used)
-            for figure, used, counted in zip(_CONSUMED, tally.counted, before, strict=True):
-                if used > counted:
-                    values[figure] = [used - counted]
+            reads, writes = tally.counted[0] - before[0], tally.counted[1] - before[1]
+            for figure, used in zip(_CONSUMED, (reads, writes), strict=True):
+                if used > 0:
+                    values[figure] = [used]
+            if reads or writes:
+                self._history.usage.consume(*table.owner, self._minute_s, reads, writes)
             rules = watched.get(tally)
             keys = None if rules is None else rules.take(tally)
             if latencies or values or keys:

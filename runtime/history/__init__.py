@@ -12,6 +12,7 @@ Every kind of process writes and reads the table through this package. Callers d
     queries.py       statistics and metric math over stored series
     alarms.py        how changes of alarms are written, and how their history is stored
     dashboards.py    where CloudWatch's dashboards are stored
+    usage.py         how the daily sums of `quorate usage` are stored
 
 Read `history.py` first.
 """

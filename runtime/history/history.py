@@ -9,6 +9,7 @@ from runtime.history.journal import Journal
 from runtime.history.metrics import Metrics
 from runtime.history.recorder import Recorder
 from runtime.history.table import HistoryTable
+from runtime.history.usage import UsageSums
 from services.metrics.series import DAY_S
 
 
@@ -22,6 +23,7 @@ class History:
         recorder: Adds values to series.
         metrics: Reads series, and writes those of clients.
         contributors: Reads the keys of Contributor Insights.
+        usage: Reads and writes the daily sums of tables.
     """
 
     def __init__(
@@ -36,6 +38,7 @@ class History:
         self.journal = Journal(self.table, wall_clock, client.next_request_id)
         self.recorder = Recorder(self.journal, wall_clock, retention_s)
         self.contributors = Contributors(self.table, catalog.view)
+        self.usage = UsageSums(self.table, self.journal)
         self.metrics = Metrics(
             self.table, catalog.view, wall_clock, self.journal.new_key, retention_s
         )

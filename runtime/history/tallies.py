@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 
 from catalog.throughput.meters import Meter
 from services.metrics.series import COUNT, DYNAMODB, MILLISECONDS, Dimensions
+from services.usage.holdings import Life, Tags
 
 Keys: TypeAlias = tuple[str, ...]
 """The values of a contributor's key attributes, as text; binary ones in Base64."""
@@ -40,6 +41,7 @@ class Tally:
         index: The index's name; empty for the table itself.
         meters: The meters of its reads and of its writes.
         counted: The meters' units that were collected already.
+        owner: For a table, whose usage its units are: the table's life, and its present tags.
         indexes: For a table, the tallies of its global indexes.
         latencies: Milliseconds of successful requests, by operation. No list is empty.
         values: The values of all other metrics.
@@ -56,6 +58,7 @@ class Tally:
         "indexes",
         "latencies",
         "meters",
+        "owner",
         "table",
         "throttled",
         "values",
@@ -69,6 +72,7 @@ class Tally:
         self.index = index
         self.meters = meters
         self.counted = (meters[0].used, meters[1].used)
+        self.owner: tuple[Life, Tags] = (Life(table, 0), ())
         self.indexes: Sequence[Tally] = ()
         self.latencies: dict[str, list[float]] = {}
         self.values: dict[Figure, list[float]] = {}

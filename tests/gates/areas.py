@@ -103,7 +103,7 @@ AREAS = (
     Area(
         "metrics, alarms, advice, traces",
         "*metrics */measuring/ */monitoring/ */watching/ */alarms/ */cloudwatch/ */advice/ */tracing/ "
-        "runtime/history/ deploy/grafana/ deploy/prometheus/",
+        "*/usage/ runtime/history/ deploy/grafana/ deploy/prometheus/",
         "cluster programs long",
         ("make watching",),
     ),

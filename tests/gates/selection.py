@@ -101,6 +101,7 @@ RULES = (
             "integration/moving/",
             "local/applying/",
             "local/benchmarking/",
+            "local/history/test_usage.py",
             "local/items/",
             "local/moving/",
             "local/rewinding/",

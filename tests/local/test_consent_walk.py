@@ -68,7 +68,7 @@ COMMANDS = {
         READS,
         "advise, audit, auth, auth status, auth token, certs, certs show, console, doctor, items, items jobs, "
         "jobs, partitions, regions, regions compare, regions list, slow-requests, sql, status, top, triggers, "
-        "wait",
+        "usage, wait",
     ),
     **each_of(
         WRITES_WITHOUT_LOSS,

@@ -42,6 +42,7 @@ _READING: Final = frozenset(
         "ReadAuditTable",
         "Regions",
         "SlowRequests",
+        "Usage",
         "VerifyBackup",
     }
 )

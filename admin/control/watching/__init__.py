@@ -7,4 +7,5 @@
     history_size.py  removes the oldest history when there is too much
     limits.py        warns of cluster-wide limits that are nearly reached
     advice/          the answer to `quorate advise`, which reads the history
+    usage/           the daily sums of provisioned units and bytes, and the answer to `quorate usage`
 """

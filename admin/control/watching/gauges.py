@@ -15,6 +15,7 @@ from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.sizes import fetch_strong_sizes
 from admin.control.tables.backfills import Backfill, fetch_backfills
+from admin.control.watching.usage.keeper import UsageKeeper
 from catalog.insight_rows import InsightRow
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import Provisioned, TableDescription
@@ -73,6 +74,7 @@ class Gauges(Reconciler):
         self._nodes = nodes
         self._history = history
         self._wall_clock = wall_clock
+        self._usage = UsageKeeper(catalog.view, history)
         self._slow_period = -1
         self._sizes: dict[Place, tuple[int, int, int]] = {}  # as recorded last, with the hour
 
@@ -83,14 +85,21 @@ class Gauges(Reconciler):
     def forget(self) -> None:
         """Drop what was recorded last, because another admin records now."""
         self._sizes.clear()
+        self._usage.forget()
 
     async def reconcile(self) -> None:
         """Record what is due in this minute."""
         await self._forget_insights()
         view, now_s = self._catalog.view, self._wall_clock()
         tables = users_tables(view.tables.values())
-        if not (tables and self._history.retention_s):
+        if not self._history.retention_s:
             return
+        sizes = await self._record(tables, now_s) if tables else {}
+        await self._usage.observe(tables, _table_bytes(tables, sizes), int(now_s))
+
+    async def _record(self, tables: Sequence[TableDescription], now_s: float) -> Sizes:
+        """Record the metrics, and return the sizes if they were due."""
+        view, sizes = self._catalog.view, Sizes()
         answers = await fetch_statuses(self._nodes, view.current_nodes())
         reports = [each for each in answers.values() if not isinstance(each, str)]
         is_slow_due = self._slow_period != now_s // SLOW_S
@@ -105,6 +114,7 @@ class Gauges(Reconciler):
             self._history.recorder.count(series, value, unit, now_s)
             if number % SLICE_VALUES == 0:
                 await asyncio.sleep(0)
+        return sizes
 
     def _changed_sizes(
         self, tables: Sequence[TableDescription], sizes: Sizes, now_s: float
@@ -178,6 +188,16 @@ def _whole_sizes(reports: Sequence[Report], view: CatalogView) -> Sizes:
         found[place] = items + status.item_count, size + status.size_bytes
         led[place] += 1
     return {at: size for at, size in found.items() if led[at] >= len(view.partitions(*at))}
+
+
+def _table_bytes(tables: Sequence[TableDescription], sizes: Sizes) -> dict[int, int]:
+    """Return the bytes of each table with its global indexes, by its id, if all of them are known."""
+    found = {}
+    for table in tables:
+        places = [(table.table_id, n) for n in (0, *(each.number for each in table.global_indexes))]
+        if all(place in sizes for place in places):
+            found[table.table_id] = sum(sizes[place][1] for place in places)
+    return found
 
 
 def _of_backfill(scanned: int, items: int) -> dict[str, float]:

@@ -1,4 +1,7 @@
-"""Keeps the history below its bound: what would expire first goes early."""
+"""Keeps the history below its bound: what would expire first goes early.
+
+The daily sums of usage are never removed early, and do not count towards the bound.
+"""
 
 import logging
 from collections import Counter
@@ -11,6 +14,7 @@ from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from runtime.cluster.catalog import CatalogClient
+from runtime.history import usage
 from runtime.history.table import HistoryTable, HistoryUnavailable
 
 log = logging.getLogger(__name__)
@@ -51,6 +55,7 @@ class HistorySize(Reconciler):
         self._nodes = nodes
         self._table = table
         self._bytes_max = bytes_max
+        self._usage_bytes = 0  # at the last walk
         self._size = Gauge(
             "quorate_admin_history_bytes",
             "Size of one copy of the cluster's history, while this admin acts.",
@@ -69,21 +74,32 @@ class HistorySize(Reconciler):
         reports = await fetch_statuses(self._nodes, view.current_nodes(), groups)
         size = sum(status.size_bytes for _, status in leaders(reports.values()).values())
         self._size.set(size)
-        if size > self._bytes_max:
+        if size - self._usage_bytes > self._bytes_max:
             try:
-                await self._remove(size - KEPT_SHARE * self._bytes_max)
+                await self._cut(size)
             except HistoryUnavailable as error:
                 log.info("history stays too large for now", extra={"reason": str(error)})
 
-    async def _remove(self, surplus_bytes: float) -> None:
+    async def _cut(self, size: int) -> None:
         sizes: Counter[float] = Counter()
+        usage_bytes = 0
         async for page in self._table.walk():
             for topic, key, data, expires_s, _ in page:
-                if expires_s:
-                    sizes[expires_s] += ITEM_BYTES + len(topic) + len(key) + len(data)
-        cut_s = expiry_to_cut(sizes, surplus_bytes)
+                item_bytes = ITEM_BYTES + len(topic) + len(key) + len(data)
+                if topic.startswith(usage.TOPICS):
+                    usage_bytes += item_bytes
+                elif expires_s:
+                    sizes[expires_s] += item_bytes
+        self._usage_bytes = usage_bytes
+        if size - usage_bytes <= self._bytes_max:
+            return
+        cut_s = expiry_to_cut(sizes, size - usage_bytes - KEPT_SHARE * self._bytes_max)
         log.warning("history has outgrown --history-bytes, and its oldest part goes")
         async for page in self._table.walk():
             await self._table.delete_all(
-                [(each.topic, each.key) for each in page if 0 < each.expires_s <= cut_s]
+                [
+                    (each.topic, each.key)
+                    for each in page
+                    if 0 < each.expires_s <= cut_s and not each.topic.startswith(usage.TOPICS)
+                ]
             )
