@@ -94,7 +94,7 @@ RULES = (
     ("simulation", ("simulation/", "model/", "integration/test_regions_together.py")),
     ("damage", ("damage/",)),
     ("faults", ("cluster/faults/",)),
-    ("backups", ("cluster/backups/", "cluster/encryption/")),
+    ("backups", ("cluster/backups/", "cluster/encryption/", "local/backups/test_erased_past.py")),
     (
         "commands",
         (
