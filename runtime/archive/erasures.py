@@ -2,7 +2,7 @@
 
     <home>/erasures/<digest of the table's name>/<time>-<erasure id>    `StoredErasure`
 
-No such object is changed or deleted. A record whose time is raised gets a further one.
+No such object is deleted. A record whose time is raised gets a further one.
 
 An erasure's time is that of its last deletion. So a moment up to that time loses all items with its partition keys,
 and a later moment is read as it is: the archive has the deletions, and what else it has under those keys is new.
@@ -92,10 +92,10 @@ async def read_erasures(
 
 
 def merged(rows: Iterable[ErasureRow]) -> tuple[ErasureRow, ...]:
-    """Return each erasure once, with its latest time; the earliest erasure first."""
+    """Return each erasure once, with its latest time."""
     ordered = sorted(rows, key=lambda row: (row.at_us, row.erasure_id))
     last = {row.erasure_id: row for row in ordered}
-    return tuple(row for row in ordered if last[row.erasure_id] is row)
+    return tuple(last.values())
 
 
 async def has_changes_until(store: ObjectStore, piece: Piece, at_us: int, until_us: int) -> bool:

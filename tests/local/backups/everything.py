@@ -8,10 +8,13 @@ from functools import cache, partial
 
 import boto3
 
+from catalog.erasures.rows import ErasureRow
+from datamodel.items.erased_keys import erased_keys
 from quorate._local.control.routes import Control
 from quorate._local.flags import flags_of
 from quorate._local.front_door import FrontDoor
 from router.main import endpoints_of
+from runtime.cluster.catalog import insert
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
 from tests.cluster.harness import wait_until
@@ -85,7 +88,11 @@ async def served(store, world, *flags):
 
 async def use_everything(cluster, world):
     """Return the id of the mapping, when its trigger and the destination have delivered the item `first`."""
-    return await asyncio.to_thread(_use_everything, cluster.client, world)
+    mapping = await asyncio.to_thread(_use_everything, cluster.client, world)
+    keys = erased_keys("S", bytes(16), [{"S": "forgotten"}], [])
+    erasure = ErasureRow("plain", "e1", keys, int(cluster.database.now() * 1e6))
+    await cluster.admin.catalog.write([insert(erasure)])
+    return mapping
 
 
 def _use_everything(client, world):

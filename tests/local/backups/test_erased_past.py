@@ -28,7 +28,7 @@ from tests.local.backups.bucket_jobs import (
     start_export,
 )
 from tests.local.backups.operators import operated
-from tests.local.backups.test_archives import DAY, a_moment, passes_until
+from tests.local.backups.test_archives import DAY, a_moment, passes_until, switch
 from tests.local.backups.test_key_conversions import convert, plain_and_recoverable
 from tests.local.database import on_loop, started
 from tests.local.rewinding.past.reading import reading
@@ -308,3 +308,38 @@ async def test_a_record_that_cannot_be_read_fails_a_restore(tmp_path, monkeypatc
         ran = await new.quorate("restore", "before", "--accept-loss")
         assert ran.code == 1
         assert "The record of an erasure cannot be read" in ran.out + ran.err
+
+
+@on_loop
+async def test_a_restore_that_has_lost_the_deletions_still_lacks_the_items(tmp_path, monkeypatch):
+    monkeypatch.setattr(loads, "LATE_S", 0)
+    monkeypatch.setattr(archiver, "is_due", lambda archived, *_: not archived.base_us)
+    async with operated(tmp_path) as site:
+        db = site.database
+        await db.create()
+        await fill(db)
+        await switch(db, True)
+        await a_moment(db)
+        await erase(db)
+        await a_moment(db)
+        segments = list(tmp_path.glob("*/*/tables/*/*/changes/*/*"))
+        assert segments
+        for path in segments:
+            path.write_bytes(b"damaged")
+        ran = await site.quorate("restore", "--table", "items", "--to", "copy", "--accept-loss")
+        assert "is damaged" in ran.out + ran.err
+        assert await values(db, "copy") == KEPT
+
+
+@on_loop
+async def test_a_backups_own_copies_are_under_the_tables_key(monkeypatch):
+    monkeypatch.setattr(archiver, "is_due", lambda archived, *_: not archived.base_us)
+    async with started("--master-key", "5f" * 22) as db:
+        await recoverable(db, SSESpecification={"Enabled": True})
+        await fill(db)
+        await erase(db)
+        arn, store = await back_up(db), admin_of(db).backups.home.store
+        parts = [key for key in db.archive_store.content if "/copy-" in key and "/parts/" in key]
+        assert parts
+        assert all([await store.table_key_of(key) for key in parts])
+        assert await from_backup(db, arn, "copy") == KEPT

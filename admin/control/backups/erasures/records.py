@@ -1,6 +1,7 @@
 """Keeps the records of erasures in the catalog and in the backup store, so that either can be lost or set back."""
 
 import logging
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -38,7 +39,7 @@ class ErasureRecords(Reconciler):
         self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
         self._catalog = catalog
         self._home = home
-        self._whole: set[tuple[str, str]] = set()  # the copies that were read, with their ETags
+        self._read: dict[str, tuple[str, ErasureRow]] = {}  # by key: a copy's ETag and content
         catalog.watch(ErasureRow, self.schedule.wake)
         watch_identity(catalog, self.schedule.wake)
 
@@ -75,14 +76,11 @@ class ErasureRecords(Reconciler):
         rows = {erasure_key(home, row): row for row in self._catalog.view.rows(ErasureRow).values()}
         etags = {each.key: each.etag async for each in store.objects(erasures_prefix(home))}
         for key, row in rows.items():
-            if key not in etags:
+            if key in etags and self._read.get(key) != (etags[key], row):
+                with suppress(Damaged):
+                    self._read[key] = etags[key], await read_erasure(store, key)
+            if self._read.get(key) != (etags.get(key), row):
                 await self.publish(row)
-            elif (key, etags[key]) not in self._whole:
-                try:
-                    await read_erasure(store, key)
-                    self._whole.add((key, etags[key]))
-                except Damaged:
-                    await self.publish(row)
         if etags.keys() - rows.keys():
             for key in await newest_keys(store, erasures_prefix(home)):
                 if key not in rows:

@@ -1,0 +1,79 @@
+"""Both sides of an erasure's time, in the filter and in the store's listing."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from catalog.erasures.rows import ErasureRow
+from datamodel.items.erased_keys import erased_keys
+from datamodel.items.items import encode_item
+from datamodel.items.key_encoding import KeySchema
+from proto.wire.archive_messages import Archived
+from runtime.archive.erasures import Erased, erasure_key, merged, read_erasures, write_erasure
+from runtime.archive.formats import ArchivedItem, Damaged
+from runtime.archive.reading import Difference
+from runtime.objects.memory import MemoryStore
+from storagenode.workers.archive.base_copies import is_due
+
+ROW = ErasureRow("orders", "e1", erased_keys("S", bytes(16), [], [{"S": "t17#"}]), 100)
+ERASED = Erased((ROW,), KeySchema("pk", "S"))
+KEY, OLD, NEW, OTHER = (
+    encode_item({"pk": {"S": key}, **more})
+    for key, more in [
+        ("t17#a", {}),
+        ("t17#a", {"v": {"S": "old"}}),
+        ("t17#a", {"v": {"S": "new"}}),
+        ("t170#a", {}),
+    ]
+)
+
+
+@pytest.mark.parametrize(("at_us", "kept"), [(100, [OTHER]), (101, [OLD, OTHER, OLD])])
+def test_a_moment_up_to_the_erasure_loses_its_items(at_us, kept):
+    items = [ArchivedItem(b"", body, 1) for body in (OLD, OTHER, OLD)]
+    assert [each.body for each in ERASED.sort_out(items, at_us)[0]] == kept
+
+
+@pytest.mark.parametrize(
+    ("period", "bodies", "rewound", "exported"),
+    [
+        ((100, 101), (OLD, NEW), [(None, NEW)], [(None, NEW)]),
+        ((101, 102), (OLD, NEW), [(OLD, NEW)], [(OLD, NEW)]),
+        ((99, 100), (OLD, NEW), [], []),
+        ((100, 101), (OLD, None), [], [(KEY, None)]),
+        ((98, 99), (OLD, None), [], [(KEY, None)]),
+        ((101, 102), (OLD, None), [(OLD, None)], [(OLD, None)]),
+        ((98, 99), (OTHER, None), [(OTHER, None)], [(OTHER, None)]),
+    ],
+)
+def test_each_end_of_a_period_is_judged_by_its_own_time(period, bodies, rewound, exported):
+    for tells, expected in ((False, rewound), (True, exported)):
+        found = ERASED.differences([Difference(b"", *bodies, 1)], *period, tells_deletions=tells)
+        assert [(each.old, each.new) for each in found] == expected
+
+
+def test_the_store_gives_the_newest_copy_of_the_records_from_a_time_on():
+    async def play():
+        store, raised = MemoryStore(), replace(ROW, at_us=200)
+        for row in (raised, ROW, replace(ROW, table_name="orders2")):
+            await write_erasure(store, "r/c", row)
+        found = [await read_erasures(store, "r/c", "orders", at) for at in (0, 200, 201)]
+        assert found == [[raised], [raised], []]
+        assert merged([raised, ROW, raised]) == (raised,)
+        store.content[erasure_key("r/c", raised)] = store.content[erasure_key("r/c", ROW)]
+        with pytest.raises(Damaged, match="another erasure"):
+            await read_erasures(store, "r/c", "orders", 0)
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("base_us", "closed_us", "changed_bytes", "expected"),
+    [(100, 101, 1, True), (101, 102, 1, False), (99, 100, 1, False), (99, 101, 0, False)],
+)
+def test_a_base_copy_is_due_once_the_deletions_are_archived(
+    base_us, closed_us, changed_bytes, expected
+):
+    archived = Archived("w", closed_us=closed_us, base_us=base_us, changed_bytes=changed_bytes)
+    assert is_due(archived, 0, 100) == expected
