@@ -22,11 +22,13 @@ from admin.control.diagnosis.bundle import gather_parts
 from admin.control.diagnosis.service import bounded_timeout_s, diagnose
 from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
+from admin.control.features import AdminContext
 from admin.control.key_conversion.service import KeyConversionService
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
 from admin.control.moves.pausing import set_balancing
 from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.placing.failure_domains import FailureDomain
+from admin.control.quotas.service import QuotaMethods
 from admin.control.reconcilers import over_all_partitions
 from admin.control.regions.comparing import compare_regions
 from admin.control.regions.known import (
@@ -83,7 +85,7 @@ _ONE_COPY: Final = (
 )
 
 
-class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
+class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminServiceServicer):
     """The admin service. It also answers while the catalog or nodes are unavailable, and reports that."""
 
     def __init__(
@@ -99,6 +101,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         audit_table: TrailTable | None = None,
         domain: FailureDomain = FailureDomain.HOST,
         *,
+        admin_context: AdminContext,
         cluster_backups: ClusterBackups,
         encryption: EncryptionFeature | None,
         triggers: TriggersFeature,
@@ -121,6 +124,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         `encryption`, the status says nothing about it. `inspect` opens an inspection of all processes, and takes
         its timeout in seconds.
         """
+        self.admin_context = admin_context
         self.access = access
         self.cluster_backups = cluster_backups
         self.encryption = encryption

@@ -360,6 +360,7 @@ class Admin:
             AccessService(self.access, self.gate),
             options.audit.table(self.catalog, self._client),
             options.failure_domain,
+            admin_context=context,
             cluster_backups=self._cluster_backups,
             encryption=self.encryption,
             key_conversion=KeyConversionService(context),

@@ -8,6 +8,7 @@ the rows (`runtime/cluster/catalog.py`). Read first: `rows.py`, then `tables/tab
     migrations/         the numbered steps that give old rows today's form
     strong_tables/      global tables with strong consistency, whose items are in the stretch cluster
     throughput/         throughput limits, and how routers share them
+    quotas/             the quotas of tables, units and bytes, for the cluster and for prefixes of names
     scaling/            the rows of Application Auto Scaling
     alarms/             the rows of CloudWatch's alarms
     dax/                the rows of DAX

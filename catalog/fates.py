@@ -40,6 +40,7 @@ from catalog.kms.encryption_rows import (
     TableKeysRow,
 )
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
+from catalog.quotas.rows import Quotas
 from catalog.resource_policies.rows import ResourcePolicyRow
 from catalog.row_kinds import Row
 from catalog.rows import JobRow, NodeRow, PartitionRow, SettingRow, StreamRow, TableRow
@@ -131,6 +132,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     ArchiveRow: Fate("recovery periods", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     InsightRow: Fate("Contributor Insights", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     ErasureRow: Fate("records of erasures", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
+    Quotas: Fate("quotas", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
     # Identities
     User: Fate("users", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     Group: Fate("groups", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
@@ -209,7 +211,7 @@ IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
             *(KeyUse, SignOuts, AuthModeRow, KeyringRow, KmsKey, KmsAlias, KmsGrant),
             *(KeyPermissionsRow, EncryptionRow, KeyHistoryRow),
             *(FunctionRow, VersionRow, VersionCounter, AliasRow, LayerRow, WorkerRow),
-            *(DaxConfiguration, DaxNodeRow, AttributeListRow, ErasureRow),
+            *(Quotas, DaxConfiguration, DaxNodeRow, AttributeListRow, ErasureRow),
         ),
     }.items()
     for kind in kinds

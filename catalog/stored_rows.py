@@ -18,6 +18,7 @@ from catalog.identities.rows import IDENTITY_ROWS
 from catalog.insight_rows import INSIGHTS_ROWS
 from catalog.kms.encryption_rows import ENCRYPTION_ROWS
 from catalog.kms.rows import KMS_ROWS
+from catalog.quotas.rows import QUOTA_ROWS
 from catalog.resource_policies.rows import POLICY_ROWS
 from catalog.row_kinds import Row, RowKind, RowT, StoredItem
 from catalog.rows import (
@@ -67,6 +68,7 @@ ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     *ENCRYPTION_ROWS,
     POLICY_ROWS,
     SCALING_ROWS,
+    QUOTA_ROWS,
     *TRIGGER_ROWS,
     *VERSION_ROWS,
     *DAX_ROWS,

@@ -94,6 +94,7 @@ _BY_TASK: dict[str, dict[str, _Adder]] = {
         "balancing": _from("operating.parser", "add_balancing"),
         "wait": _from("operating.parser", "add_wait"),
         "split": _from("operating.parser", "add_split"),
+        "quota": _from("operating.quota_parser", "add_quota"),
         "regions": _from("regions.parser", "add_regions"),
     },
     "back up and repair": {

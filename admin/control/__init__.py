@@ -12,6 +12,7 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     key_conversion/    gives tables with plain keys a secret
     conversions/       the copy of a serving table, which those two share
     scaling/           auto scaling
+    quotas/            `quorate quota`, and the bytes of prefixes
     alarms/            CloudWatch alarms
     backups/           archives, backups, restores, exports and imports of tables
     cluster_backups/   backups and restores of the whole cluster

@@ -399,7 +399,7 @@ def _subject(name: str) -> str:
 def aligned(table: TableDescription, now_ms: int) -> TableDescription:
     """Apply the shared settings to a table as far as is possible now; return it itself if nothing changes.
 
-    The version stays. This region's quotas are not checked, because another region has decided.
+    The version stays. This region's quotas are not checked: the region that has decided has asked for them.
     """
     if table.replication is None or not table.replication.settings:
         return table
@@ -408,6 +408,13 @@ def aligned(table: TableDescription, now_ms: int) -> TableDescription:
         return table
     changed = _with_key(_with_indexes(_with_time_to_live(changed, now_ms)))
     return table if changed == table else changed
+
+
+def as_in_region(table: TableDescription, region: str, now_ms: int) -> TableDescription:
+    """Return a global table with the throughput that its settings give the replica in a region."""
+    assert table.replication is not None, "it is a global table"
+    there = replace(table, replication=replace(table.replication, region=region))
+    return replace(with_throughput(there, now_ms), replication=table.replication)
 
 
 def is_aligned(table: TableDescription) -> bool:

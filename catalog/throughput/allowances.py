@@ -17,7 +17,6 @@ from catalog.tables.table_descriptions import (
     BillingMode,
     Provisioned,
 )
-from datamodel.limits import TABLE_CAPACITY_UNITS_MAX
 
 BURST_S: Final = 300.0
 """The seconds of unused provisioned capacity that are kept as burst capacity."""
@@ -48,23 +47,30 @@ class Allowance:
     is_capped: bool = False
 
 
-def allowances(of: Provisioned, mode: BillingMode) -> tuple[Allowance, Allowance]:
+def allowances(
+    of: Provisioned, mode: BillingMode, ceilings: tuple[int, int]
+) -> tuple[Allowance, Allowance]:
     """Return the read and the write allowance of a table or an index.
 
     Args:
         of: The table or the index.
         mode: The table's billing mode.
+        ceilings: The read and write units that the quotas allow on demand, where no maximum is set.
     """
     if mode == "PROVISIONED":
         reads, writes = float(of.read_units), float(of.write_units)
         return Allowance(reads, reads, BURST_S), Allowance(writes, writes, BURST_S)
     return (
-        _on_demand(max(of.warm_read_units, ON_DEMAND_WARM_READ_UNITS), of.max_read_units),
-        _on_demand(max(of.warm_write_units, ON_DEMAND_WARM_WRITE_UNITS), of.max_write_units),
+        _on_demand(
+            max(of.warm_read_units, ON_DEMAND_WARM_READ_UNITS), of.max_read_units, ceilings[0]
+        ),
+        _on_demand(
+            max(of.warm_write_units, ON_DEMAND_WARM_WRITE_UNITS), of.max_write_units, ceilings[1]
+        ),
     )
 
 
-def _on_demand(warm: int, own_limit: int | None) -> Allowance:
+def _on_demand(warm: int, own_limit: int | None, ceiling: int) -> Allowance:
     if own_limit is not None:
         return Allowance(
             min(float(warm), own_limit),
@@ -73,8 +79,7 @@ def _on_demand(warm: int, own_limit: int | None) -> Allowance:
             is_on_demand=True,
             is_capped=True,
         )
-    ceiling = max(float(TABLE_CAPACITY_UNITS_MAX), warm)
-    return Allowance(warm, ceiling, ON_DEMAND_BURST_S, is_on_demand=True)
+    return Allowance(min(warm, ceiling), ceiling, ON_DEMAND_BURST_S, is_on_demand=True)
 
 
 def grown(limit: float, ceiling: float, used: float, passed_s: float) -> float:

@@ -34,7 +34,8 @@ class Use(msgspec.Struct, array_like=True, gc=False, frozen=True):
         table_id: The table.
         index: Number of the global index; 0: the table itself.
         is_write: Whether writes are meant.
-        version: The version of the table's row behind the next three fields. The highest one wins.
+        version: The sum of the versions of the table's row and of the quotas, which give the next three fields.
+            The highest one wins.
         rate: See `Allowance`.
         ceiling: See `Allowance`.
         depth_s: See `Allowance`.
@@ -147,7 +148,7 @@ class Meter(Mark):
         Args:
             allowance: What it allows.
             table_id: The table's id.
-            version: The row's version.
+            version: See `Use`.
             created_s: When the table was made, unix seconds.
         """
         if table_id != self.table_id:

@@ -37,6 +37,10 @@ INDEX_CAPACITY_EXCEEDED: Final = (
 CAP_EXCEEDED: Final = (
     "Throughput exceeds the maximum OnDemandThroughput configured on table or index"
 )
+QUOTA_EXCEEDED: Final = (
+    "Throughput exceeds the current throughput quota for your account. `quorate quota list` shows the quotas of "
+    "units, and an operator can raise them with `quorate quota set`."
+)
 
 REASONS: Final[dict[Limit, str]] = {
     "provisioned": "ProvisionedThroughputExceeded",
@@ -68,7 +72,7 @@ def refusal(
         text = INDEX_WRITES_EXCEEDED if index_name and is_write else None
         return ProvisionedThroughputExceededError(text, {"ThrottlingReasons": reasons})
     if limit == "quota":
-        return RequestLimitExceededError(None, {"ThrottlingReasons": reasons})
+        return RequestLimitExceededError(QUOTA_EXCEEDED, {"ThrottlingReasons": reasons})
     if limit == "cap":
         return ThrottlingError(CAP_EXCEEDED, {"throttlingReasons": reasons})
     if not is_write:

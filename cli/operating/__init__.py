@@ -6,6 +6,8 @@ partitions.py  `quorate partitions`, `top`, `split` and `jobs`
 triggers.py    `quorate triggers`
 drain.py       `quorate drain`, `undrain` and `decommission`
 balancing.py   `quorate balancing`
+quotas.py      `quorate quota`
+quota_parser.py  its flags
 wholeness.py   `quorate wait`
 scrub.py       `quorate scrub`
 replace_store.py  `quorate replace-store`, with its flags

@@ -300,6 +300,13 @@ groups:
         annotations:
           runbook_url: docs/run/runbook.md#quoratelimitnear
           summary: "{{ $value | humanizePercentage }} of the limit on {{ $labels.limit }} is used; at the limit, more is refused"
+      - alert: QuorateByteQuotaNear
+        expr: max by (cluster_id, prefix) (quorate_admin_quota_bytes_used_ratio) >= 0.8
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratebytequotanear
+          summary: "the tables {{ $labels.prefix }} have {{ $value | humanizePercentage }} of their quota of bytes; at the quota, puts and updates are refused"
       - alert: QuorateDiskFillingUp
         expr: predict_linear(quorate_storagenode_disk_free_bytes[1d], 7 * 86400) < 0
         for: 30m

@@ -35,6 +35,7 @@ from proto.wire.messages import (
     Written,
 )
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacity, write_units
+from router.admission.full_tables import check_adds_nothing
 from router.context import Call
 from router.items.legacy_parameters import attribute_updates, check_mixing, expected_condition
 from router.measuring.events import LARGE_UNITS, contributor, note_written
@@ -466,6 +467,8 @@ class _ItemWrite:
         if entry.usage.is_watched:
             call.watched = entry, contributor(entry.schema, item), 0
         if not self._group:  # (what is sent again may have been done)
+            if entry.why_full:
+                check_adds_nothing(entry, action)
             writes = entry.usage.writes
             if writes.used >= writes.stop or entry.index_writes:
                 call.services.throughput.check_writes(entry)
@@ -531,6 +534,8 @@ def send_action(
         nonlocal group
         action = make_action(entry)
         if not group:  # (what is sent again may have been done)
+            if entry.why_full:
+                check_adds_nothing(entry, action)
             call.services.throughput.check_writes(entry)
         group = entry.group_of(action.key)
         number = entry.cluster.client.next_id()

@@ -31,6 +31,7 @@ from datamodel.limits import BATCH_WRITE_ACTIONS_MAX
 from proto.wire.messages import DELETE, PUT, Action, ActionResult, Answer, Write, Written
 from router.admission.answer_budget import WRITE_BYTES_MAX
 from router.admission.capacity import IndexName, consumed_capacities, write_units
+from router.admission.full_tables import check_adds_nothing
 from router.context import Call
 from router.items.batches import DUPLICATE_KEYS, Share, count_overload
 from router.items.write_path import SIZE, collection_metrics, index_units, note_write
@@ -238,6 +239,9 @@ class _Batch:
                 if change.key in seen:
                     raise ValidationError(DUPLICATE_KEYS)
                 seen.add(change.key)
+            if entry.why_full:
+                for change in wanted.changes:
+                    check_adds_nothing(entry, change.action)
         admitted = [self._admit(*each) for each in zip(self._tables, entries, strict=True)]
         if not any(admitted):
             self._finish()

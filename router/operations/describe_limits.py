@@ -1,17 +1,19 @@
 """DescribeLimits: the capacity that an account and a table may have."""
 
-from datamodel.api.requests.tables import DescribeLimitsInput
-from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLE_CAPACITY_UNITS_MAX
-from router.context import Call
+import msgspec
 
-_BODY = (
-    f'{{"AccountMaxReadCapacityUnits":{ACCOUNT_CAPACITY_UNITS_MAX},'
-    f'"AccountMaxWriteCapacityUnits":{ACCOUNT_CAPACITY_UNITS_MAX},'
-    f'"TableMaxReadCapacityUnits":{TABLE_CAPACITY_UNITS_MAX},'
-    f'"TableMaxWriteCapacityUnits":{TABLE_CAPACITY_UNITS_MAX}}}'
-).encode()
+from catalog.quotas.rows import CLUSTER, TABLE_UNITS, UNITS
+from datamodel.api.requests.tables import DescribeLimitsInput
+from router.context import Call
+from runtime.cluster.quotas import quotas_in
 
 
 def handle(request: DescribeLimitsInput, call: Call) -> None:
-    """Return DynamoDB's published default quotas."""
-    call.succeed(_BODY)
+    """Return the cluster's quotas. The request names no table, so those of prefixes do not show."""
+    limits = quotas_in(call.services.catalog.view).of(CLUSTER)
+    answer = {
+        f"{whose}Max{side.title()}CapacityUnits": limits[name]
+        for whose, names in (("Account", UNITS), ("Table", TABLE_UNITS))
+        for side, name in names.items()
+    }
+    call.succeed(msgspec.json.encode(answer))

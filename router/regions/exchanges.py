@@ -31,7 +31,7 @@ from catalog.global_tables.replica_scaling import targets_to_set
 from catalog.global_tables.replica_updates import replica_of
 from catalog.jobs import replication_job, sharing_job
 from catalog.regions import Replication
-from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.rows import SettingRow
 from catalog.stored_rows import parse_row
 from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, ExchangeResponse
@@ -43,6 +43,7 @@ from router.tables.management import change_catalog, left_s, new_uuid, now_ms
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.members import check_migrated, member_writes, record_writes
 from runtime.cluster.new_tables import creation, why_no_secrets
+from runtime.cluster.quotas import admit_table
 
 
 async def exchange(request: ExchangeRequest, services: Services) -> ExchangeResponse:
@@ -139,8 +140,9 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
     draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
     if draft.key_schema.secret and (reason := why_no_secrets(catalog.view)):
         raise CatalogUnavailable(f"{draft.name} has keyed digests: {reason}")
+    # The other region has asked before. If the quota was used up since, it repeats its news until there is room.
+    counter = await admit_table(catalog, draft, call.services.region, left_s(call))
     await set_targets(targets_to_set(draft, None), call)
-    counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
     table, rows = creation(draft, counter)
     jobs = replication_job(table, now), sharing_job(table, now)
     return [*rows, *map(insert, jobs)], _answer_of(table)

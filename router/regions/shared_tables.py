@@ -5,9 +5,11 @@ from typing import Final
 import msgspec
 
 from catalog.global_tables.key_secrets import without_secrets
+from catalog.quotas.checks import check_growth
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from catalog.stored_rows import row_item
-from datamodel.errors import AccessDeniedError, ValidationError
+from catalog.stored_rows import parse_row, row_item
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import AccessDeniedError, LimitExceededError, ValidationError
 from proto.replication_pb2 import (
     DescribeTableRequest,
     DescribeTableResponse,
@@ -18,6 +20,7 @@ from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
 from runtime.cluster.new_tables import why_no_secrets
+from runtime.cluster.quotas import quotas_in
 
 
 class _Region(RequestContext):
@@ -58,8 +61,9 @@ async def describe_table(
             return DescribeTableResponse(kms_key_refusal=error.message)
     table = await fetch_table(name, call, left_s(call))
     takes_secrets = not why_no_secrets(services.catalog.view)
+    refusal = _quota_refusal(table, request.wanted, services) if request.wanted else ""
     if table is None:
-        return DescribeTableResponse(takes_secrets=takes_secrets)
+        return DescribeTableResponse(takes_secrets=takes_secrets, quota_refusal=refusal)
     sizes = await services.regional.size_of(table)
     targets = await fetch_table_targets(name, call)
     policy = await services.catalog.fetch(
@@ -70,5 +74,17 @@ async def describe_table(
         description=msgspec.json.encode(row_item(without_secrets(table))),
         item_count=sizes.item_count,
         takes_secrets=takes_secrets,
+        quota_refusal=refusal,
         scalable_targets=[msgspec.json.encode(target) for target in targets],
     )
+
+
+def _quota_refusal(table: TableDescription | None, wanted: bytes, services: Services) -> str:
+    """Return why this region's quotas do not allow a table to be made or changed so; empty if they do."""
+    after, view = parse_row(msgspec.json.decode(wanted)), services.catalog.view
+    assert isinstance(after, TableDescription), "regions send tables"
+    try:
+        check_growth(table, after, view.tables.values(), quotas_in(view), services.region)
+    except LimitExceededError as error:
+        return f"In {services.region}: {error.message}"
+    return ""

@@ -22,6 +22,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
+from catalog.quotas.checks import why_full
+from catalog.quotas.rows import Quotas
 from catalog.rows import PartitionRow, SettingRow
 from catalog.strong_tables.regions import STRETCH
 from catalog.strong_tables.settings import with_shared_settings
@@ -40,6 +42,7 @@ from router.routing.clusters import Cluster
 from router.routing.locations import Location, locate, locate_serving, moving
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView, RowChange
+from runtime.cluster.quotas import quotas_in
 from runtime.cluster.table_rules import local_index_rules
 
 log = logging.getLogger(__name__)
@@ -108,6 +111,7 @@ class TableEntry:
         index_partitions: The partitions of each such index, by number. An index is absent until all are known.
         item_keys: Key attributes of all indexes, in the order in which the service checks an item to be put.
         index_keys: The names in `item_keys`.
+        why_full: Why it may get no more bytes; empty if it may.
     """
 
     __slots__ = (
@@ -129,6 +133,7 @@ class TableEntry:
         "table_id",
         "usage",
         "vector_indexes",
+        "why_full",
     )
 
     def __init__(
@@ -140,7 +145,9 @@ class TableEntry:
         index_partitions: Mapping[int, Sequence[PartitionRow]] | None = None,
         index_usages: Mapping[int, TableUsage] | None = None,
         stored: TableDescription | None = None,
+        why_full: str = "",
     ) -> None:
+        self.why_full = why_full
         self.cluster = cluster
         self.stored = stored = stored or description
         self.keyspace = _keyspace(cluster, stored)
@@ -289,7 +296,9 @@ class PartitionMap:
                     names.add(row.name)
                 elif isinstance(row, PartitionRow) and row.table_id in tables:
                     names.add(tables[row.table_id].name)
-                elif isinstance(row, SettingRow) and row.name == STRETCH:
+                elif isinstance(row, Quotas) or (
+                    isinstance(row, SettingRow) and row.name == STRETCH
+                ):
                     names.update(view.tables)
         for name in sorted(names):
             self._publish(name)
@@ -338,20 +347,23 @@ class PartitionMap:
                 indexes[number] = view.partitions(table_id, number).rows
             elif old is not None and (known := old.index_partitions.get(number)) is not None:
                 indexes[number] = known.rows
-        described = _described(row, stored)
+        described, quotas = _described(row, stored), quotas_in(self._catalog.view)
+        full = why_full(name, quotas)
         if (
             old is None
-            or (old.description, old.stored) != (described, stored)
+            or (old.description, old.stored, old.why_full) != (described, stored, full)
             or not _is_same(old, partitions, indexes)
         ):
-            usages = self._usages(described)
+            usages = self._usages(described, quotas)
             entry = TableEntry(
-                cluster, described, partitions, usages.pop(0), indexes, usages, stored
+                cluster, described, partitions, usages.pop(0), indexes, usages, stored, full
             )
             self._entries[name] = entry
             self.on_entry(entry)
+        elif quotas.version:
+            self._usages(described, quotas)  # the meters follow the quotas
 
-    def _usages(self, row: TableDescription) -> dict[int, TableUsage]:
+    def _usages(self, row: TableDescription, quotas: Quotas) -> dict[int, TableUsage]:
         """What is used of a table, and of its global indexes, by number (0: the table itself)."""
         kept = [index for index in row.global_indexes if index.status != "DELETING"]
         self._metrics.keep_indexes(row.name, [index.name for index in kept])
@@ -359,10 +371,11 @@ class PartitionMap:
         for index in kept:
             usages[index.number] = self._metrics.table(row.name, index.name, index.number)
         described: list[Provisioned] = [row, *kept]
+        ceilings, version = quotas.ceilings(row.name), row.version + quotas.version
         for of, usage in zip(described, usages.values(), strict=True):
-            reads, writes = allowances(of, row.billing_mode)
-            usage.reads.allow(reads, row.table_id, row.version, row.created_ms / 1000)
-            usage.writes.allow(writes, row.table_id, row.version, row.created_ms / 1000)
+            reads, writes = allowances(of, row.billing_mode, ceilings)
+            usage.reads.allow(reads, row.table_id, version, row.created_ms / 1000)
+            usage.writes.allow(writes, row.table_id, version, row.created_ms / 1000)
         return usages
 
     def entries(self) -> Collection[TableEntry]:

@@ -31,6 +31,7 @@ from router.context import Call
 from router.routing.clusters import Cluster
 from router.routing.table_sizes import NO_SIZE, TableSize
 from router.tables.lookup import fetch_table, recall_table
+from router.tables.other_regions import check_replicas_quotas
 from runtime.cluster.catalog import (
     CatalogUnavailable,
     RowWrite,
@@ -41,6 +42,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.new_tables import new_secret, with_secret
+from runtime.cluster.quotas import admit_change
 
 _T = TypeVar("_T")
 BillingRequest = TypeVar("BillingRequest", CreateTableInput, UpdateTableInput)
@@ -195,6 +197,7 @@ async def change_table(
     Raises:
         ValidationError: The storage nodes cannot hold the changed table.
         ResourceInUseError: Its keys are being converted, and the copy cannot follow the change.
+        LimitExceededError: A quota does not allow the change.
     """
 
     async def plan() -> WritePlan[TableDescription]:
@@ -207,7 +210,10 @@ async def change_table(
         if changed is table and not further:
             return [], table
         check_copy_can_follow(table, changed)
-        return [update(changed), *further], changed
+        services = call.services
+        claim = await admit_change(services.catalog, table, changed, services.region, left_s(call))
+        await check_replicas_quotas(table, changed, call)
+        return [update(changed), *further, *claim], changed
 
     return await change_catalog(call, plan)
 

@@ -1,20 +1,28 @@
 """Asking the routers of other regions while a request waits. What must reach them in the end is left to jobs."""
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import grpc
 import msgspec
 
+from catalog.global_tables.key_secrets import without_secrets
+from catalog.global_tables.shared_settings import as_in_region
+from catalog.quotas.checks import may_grow
 from catalog.rows import REGIONS
 from catalog.scaling.targets import ScalableTarget
-from catalog.stored_rows import parse_row
+from catalog.stored_rows import parse_row, row_item
 from catalog.tables.encryption import KeyName
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.errors import ValidationError
+from datamodel.errors import LimitExceededError, ValidationError
 from proto import replication_pb2, replication_pb2_grpc
 from router.context import Call, Services
+
+QUOTAS_TIMEOUT_S: Final = 1.0
+"""How long a change of a global table waits for what another region says of its quotas."""
 
 
 class RegionUnavailable(Exception):
@@ -63,12 +71,51 @@ async def describe_new_member(
     Raises:
         RegionUnavailable: Nobody can say.
         ValidationError: The region cannot have such a table.
+        LimitExceededError: Its quotas do not allow the table.
     """
-    request = replication_pb2.DescribeTableRequest(table_name=table.name, to=region)
-    answer = await _ask(request, call)
+    answer = await _ask(_wanting(region, table), call)
+    if answer.quota_refusal and not answer.description:
+        raise LimitExceededError(answer.quota_refusal)
     if table.key_schema.secret and not answer.takes_secrets:
         raise needs_upgrade(region, table.name)
     return _found(answer)
+
+
+async def check_replicas_quotas(
+    before: TableDescription, after: TableDescription, call: Call
+) -> None:
+    """Raise `LimitExceededError` if a change of an eventual global table gives a replica more than its quotas."""
+    if before.replication is None or after.replication is None:
+        return
+    if before.replication.settings != after.replication.settings:
+        now_ms = int(call.services.wall_clock() * 1000)
+        had = {each.region for each in before.replication.replicas}
+        for region in sorted(had & {each.region for each in after.replication.replicas}):
+            gets = as_in_region(after, region, now_ms)
+            if may_grow(as_in_region(before, region, now_ms), gets):
+                await check_quotas_elsewhere([region], gets, call)
+
+
+async def check_quotas_elsewhere(names: Iterable[str], table: TableDescription, call: Call) -> None:
+    """Raise `LimitExceededError` if another region's quotas do not allow its replica to become like this table.
+
+    A region that does not answer is passed over: its absence must not keep the others from getting more units.
+    """
+
+    async def refusal(region: str) -> str:
+        with suppress(RegionUnavailable, TimeoutError):
+            async with asyncio.timeout(QUOTAS_TIMEOUT_S):
+                return str((await _ask(_wanting(region, table), call)).quota_refusal)
+        return ""
+
+    others = (region for region in names if region != call.services.region)
+    for text in filter(None, await asyncio.gather(*map(refusal, others))):
+        raise LimitExceededError(text)
+
+
+def _wanting(region: str, table: TableDescription) -> replication_pb2.DescribeTableRequest:
+    wanted = msgspec.json.encode(row_item(without_secrets(table)))
+    return replication_pb2.DescribeTableRequest(table_name=table.name, to=region, wanted=wanted)
 
 
 def needs_upgrade(cluster: str, table_name: str) -> ValidationError:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from catalog.jobs import change_jobs
+from catalog.quotas.checks import may_grow
 from catalog.strong_tables.descriptions import up_to_date
 from catalog.strong_tables.quarantine import check_has_copy, check_is_confirmed
 from catalog.strong_tables.refusals import (
@@ -33,7 +34,9 @@ from router.tables.management import (
     left_s,
     now_ms,
 )
+from router.tables.other_regions import check_quotas_elsewhere
 from runtime.cluster.catalog import CatalogUnavailable, WritePlan, insert, update
+from runtime.cluster.quotas import admit_change
 
 
 def stretch_cluster(call: Call) -> Cluster:
@@ -117,10 +120,25 @@ async def change_shared_settings(
         if after is before:
             return [], stretch
         after = with_client_change(before, after)
+        await _admit(replica, stretch, after, call)
         jobs = change_jobs(stretch, after, now_ms(call))
         return [update(after), *map(insert, jobs)], after
 
     return await change_catalog(call, plan, cluster)
+
+
+async def _admit(
+    replica: TableDescription, stretch: TableDescription, after: TableDescription, call: Call
+) -> None:
+    """Hold a change of the stretch row to the quotas of all its regions.
+
+    The change is written to another catalog, so no condition orders it against others of these regions.
+    """
+    services = call.services
+    had, gets = with_shared_settings(replica, stretch), with_shared_settings(replica, after)
+    await admit_change(services.catalog, had, gets, services.region, left_s(call))
+    if may_grow(had, gets) and after.strong is not None:
+        await check_quotas_elsewhere([each.region for each in after.strong.replicas], after, call)
 
 
 async def hold_until_copied(name: str, call: Call) -> None:

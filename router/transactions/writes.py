@@ -12,6 +12,7 @@ from catalog.tables.table_descriptions import table_name_of
 from datamodel.errors import (
     DuplicateItemError,
     DynamoDBError,
+    ItemCollectionSizeLimitExceededError,
     ResourceNotFoundError,
     ValidationError,
 )
@@ -21,6 +22,7 @@ from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item
 from proto.wire.messages import Action, ActionResult, Reason
 from router.admission.capacity import write_units
+from router.admission.full_tables import check_adds_nothing
 from router.context import Call
 from router.measuring.events import LARGE_BYTES, involve, note_written
 from router.routing.partition_map import TableEntry
@@ -194,7 +196,15 @@ class TransactedWrites:
     def _make(self, write: TransactedWrite, opened: TableEntry, entry: TableEntry) -> Action:
         if entry is not opened:
             self._call.authorise_again(opened, entry)
-        return write.make_fitting(entry)
+        action = write.make_fitting(entry)
+        if (
+            opened.why_full
+        ):  # as when it began: a quota does not end a transaction that is under way
+            try:
+                check_adds_nothing(opened, action)
+            except ItemCollectionSizeLimitExceededError as error:
+                raise Unfit(error) from error
+        return action
 
     def _ended(self, ending: Ending) -> None:
         if isinstance(ending, TablesApartError):

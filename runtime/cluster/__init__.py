@@ -6,5 +6,6 @@ region's connection to the stretch cluster, and `staging.py` begins a restore th
 `continuity.py` notices a cluster that went back in time or was replaced, by the rules in `continuity_rules.py`.
 `proofs.py` reads how far the replica of a global table is complete. `key_names.py` reads the attributes of keys
 that are shown to people.
+`quotas.py` holds new and changed tables to the quotas.
 Read `client.py` first, then `catalog.py`.
 """

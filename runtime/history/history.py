@@ -18,6 +18,7 @@ class History:
 
     Attributes:
         retention_s: How long what this process writes is kept; 0: it writes nothing.
+        view: The process's copy of the catalog.
         table: Records by topic and key.
         journal: Writes what was recorded.
         recorder: Adds values to series.
@@ -34,6 +35,7 @@ class History:
         days: float,
     ) -> None:
         self.retention_s = retention_s = days * DAY_S
+        self.view = catalog.view
         self.table = HistoryTable(catalog, client, wall_clock, is_kept=days > 0)
         self.journal = Journal(self.table, wall_clock, client.next_request_id)
         self.recorder = Recorder(self.journal, wall_clock, retention_s)

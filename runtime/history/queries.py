@@ -14,6 +14,8 @@ from contextlib import aclosing
 from math import inf
 from typing import Final
 
+from catalog.quotas.rows import CLUSTER
+from runtime.cluster.quotas import quotas_in
 from runtime.history.history import History
 from runtime.history.metrics import hour_of
 from services.cloudwatch.errors import ValidationError
@@ -150,6 +152,10 @@ class Reader:
             self._listed[namespace] = [each.series for each in listed if each.last_s >= since_s]
             await self.spend(max(len(listed), READ_POINTS_MIN))
         return self._listed[namespace]
+
+    def quotas(self) -> Mapping[str, int]:
+        """Return the cluster's quotas by name."""
+        return quotas_in(self._history.view).of(CLUSTER)
 
     async def spend(self, points: int) -> None:
         """Charge `points` against the request's limit, and yield to the event loop if that is due."""

@@ -13,7 +13,6 @@ from datamodel.limits import (
     ITEM_SIZE_BYTES_MAX,
     PARTITION_READ_UNITS_MAX,
     PARTITION_WRITE_UNITS_MAX,
-    TABLE_CAPACITY_UNITS_MAX,
 )
 from datamodel.plurals import counted
 from services.advice.commands import Commands, throughput
@@ -83,8 +82,8 @@ def throttling(
     elif throttles.cause == OWN_MAXIMUM:
         remedy = _for_maximum(usage, throttles, commands)
     else:
-        said = "It has reached the quota of a table, which the command shows. Spread the load over more tables."
-        remedy = said, commands.aws("dynamodb", "describe-limits")
+        said = "It has reached the quota of a table, which the command shows. `quorate quota set` raises it."
+        remedy = said, commands.quorate("quota", "list", name=table.name)
     if remedy is None:
         return
     last_s = max(throttles.events)
@@ -161,7 +160,7 @@ def _for_provisioned(
     wanted = _wanted_units(used, throttles, present)
     parts: tuple[Provisioned, ...] = (table, *table.global_indexes)
     held = sum(each.read_units if is_read else each.write_units for each in parts)
-    if wanted > min(TABLE_CAPACITY_UNITS_MAX, spare_units[not is_read] - held + present):
+    if wanted > min(usage.ceilings[not is_read], spare_units[not is_read] - held + present):
         return (
             "The quota allows too few units. The command makes the table one on demand.",
             on_demand,
@@ -184,12 +183,14 @@ def _for_maximum(
     present = part.max_read_units if throttles.side == "read" else part.max_write_units
     if usage.table.billing_mode == "PROVISIONED" or present is None:
         return None
-    wanted = min(_wanted_units(used, throttles, present), TABLE_CAPACITY_UNITS_MAX)
+    wanted = min(_wanted_units(used, throttles, present), usage.ceilings[throttles.side == "write"])
     said = f"Its maximum is {counted(present, f'{throttles.side} unit')} a second."
     if present >= _wanted_units(used, throttles, 0):
         said += " That covers its busiest minute: either it was raised since, or the bursts were shorter."
     if wanted <= present:
-        return f"{said} The command shows the quotas.", commands.aws("dynamodb", "describe-limits")
+        return f"{said} The command shows the quotas.", commands.quorate(
+            "quota", "list", name=usage.table.name
+        )
     name, limit = usage.table.name, {f"Max{throttles.side.capitalize()}RequestUnits": wanted}
     if throttles.index_name:
         command = commands.update_index(name, throttles.index_name, OnDemandThroughput=limit)

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from catalog.scaling.targets import Place, Side
 from datamodel.formatting import duration
-from datamodel.limits import TABLE_CAPACITY_UNITS_MAX
 from datamodel.plurals import counted
 from services.advice.commands import Commands, in_turn, throughput
 from services.advice.costs import (
@@ -83,7 +82,9 @@ def _possible_plans(usage: TableUsage, spare_units: tuple[int, int]) -> list[Pla
     """Return the plans that neither replace an existing scaling policy nor exceed a quota."""
     reads, writes = _whole_units(usage)
     if (
-        any(side.is_scaled or side.whole_units > TABLE_CAPACITY_UNITS_MAX for side in usage.sides)
+        any(side.is_scaled for side in usage.sides)
+        or any(part.reads.whole_units > usage.ceilings[0] for part in usage.parts)
+        or any(part.writes.whole_units > usage.ceilings[1] for part in usage.parts)
         or reads > spare_units[0]
         or writes > spare_units[1]
     ):
@@ -156,7 +157,7 @@ def _provisioning(usage: TableUsage, plan: Plan, commands: Commands) -> Iterator
         for part in usage.parts:
             for side in _SIDES:
                 place = Place(table.name, part.index_name or None, side)
-                yield commands.bounds(place, 1, TABLE_CAPACITY_UNITS_MAX)
+                yield commands.bounds(place, 1, usage.ceilings[side == "write"])
                 yield commands.policy(place)
 
 

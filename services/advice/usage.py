@@ -6,6 +6,7 @@ from math import ceil, fsum
 from typing import Final, NamedTuple
 
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.limits import TABLE_CAPACITY_UNITS_MAX
 from services.advice.replay import TARGET_PERCENT, USUAL_SCALING, Capacity, Replayed, replay
 
 RESERVED_SHARE: Final = 0.95
@@ -88,6 +89,8 @@ class TableUsage:
     parts: Sequence[PartUsage]
     size_bytes: int
     item_count: int
+    ceilings: tuple[int, int] = (TABLE_CAPACITY_UNITS_MAX, TABLE_CAPACITY_UNITS_MAX)
+    """The most read and write units that the quotas allow the table, and each of its indexes."""
 
     @property
     def sides(self) -> list[SideUsage]:

@@ -1,10 +1,7 @@
 """Giving a table or an index other units, by the rules and in the words of UpdateTable. Pure."""
 
-from collections.abc import Collection
-
 from catalog.scaling.targets import Place
 from catalog.tables.table_descriptions import Provisioned, TableDescription
-from catalog.tables.table_quotas import check_provisioned
 from catalog.tables.table_updates import check_update, update_table
 from catalog.tables.throughput_changes import ChangeLimits
 from datamodel.api.requests.tables import (
@@ -31,19 +28,15 @@ def with_capacity(
     table: TableDescription,
     place: Place,
     capacity: int,
-    tables: Collection[TableDescription],
-    region: str,
     now_ms: int,
     change_limits: ChangeLimits,
 ) -> TableDescription:
-    """Return the table's next version, with `capacity` units at a place.
+    """Return the table's next version, with `capacity` units at a place. Quotas are not checked.
 
     Args:
         table: The current description.
         place: A part that the table has.
         capacity: In units.
-        tables: All tables, for what they may have together.
-        region: Named in texts.
         now_ms: Unix milliseconds.
         change_limits: How often throughput may be decreased.
 
@@ -66,6 +59,4 @@ def with_capacity(
         updates = [GlobalSecondaryIndexUpdate(Update=action)]
         request = UpdateTableInput(TableName=table.name, GlobalSecondaryIndexUpdates=updates)
     check_update(request)
-    changed = update_table(request, table, now_ms, change_limits).table
-    check_provisioned(changed, tables, region)
-    return changed
+    return update_table(request, table, now_ms, change_limits).table

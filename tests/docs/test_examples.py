@@ -31,6 +31,7 @@ from tests.support.triggers import create_table, zipped
 
 RUN_BY_OTHERS = {
     "README.md": "tests/cluster/api/test_readme.py",
+    "docs/run/add-a-team.md": "tests/local/quotas/test_manual.py",
     "docs/run/clients.md": "tests/cluster/api/test_readme.py",
     "docs/run/copying.md": "tests/cluster/backups/test_moving.py",
     "docs/run/damage.md": "tests/damage/test_manual.py",
@@ -42,6 +43,7 @@ RUN_BY_OTHERS = {
     "docs/run/partitions.md": "tests/cluster/operating/test_partition_commands.py",
     "docs/run/production.md": "tests/docs/test_tutorial.py",
     "docs/run/python-client.md": "tests/cluster/api/test_readme.py",
+    "docs/run/quotas.md": "tests/local/quotas/test_manual.py",
     "docs/run/recovery.md": "tests/damage/test_manual.py",
     "docs/run/rewinding.md": "tests/cluster/backups/test_rewind_command.py",
     "docs/run/stretch-cluster.md": "tests/cluster/strong_tables/test_up.py",

@@ -104,6 +104,7 @@ RULES = (
             "local/history/test_usage.py",
             "local/items/",
             "local/moving/",
+            "local/quotas/",
             "local/rewinding/",
             "local/seeding/",
         ),

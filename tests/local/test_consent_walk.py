@@ -67,6 +67,7 @@ COMMANDS = {
     **each_of(
         READS,
         "advise, audit, auth, auth status, auth token, certs, certs show, console, doctor, items, items jobs, "
+        "quota, quota list, "
         "jobs, partitions, regions, regions compare, regions list, slow-requests, sql, status, top, triggers, "
         "usage, wait",
     ),
@@ -74,11 +75,12 @@ COMMANDS = {
         WRITES_WITHOUT_LOSS,
         "auth mode, auth new-master-key, auth rotate-master-key, backup, balancing, bench, certs add-ca, "
         "certs create, certs renew, drain, items count, new-identity, regions add, "
-        "scrub, split, undrain",
+        "quota set, scrub, split, undrain",
     ),
     **each_of(RUNS_PROCESSES, "admin, down, function-runner, local, router, storagenode, up"),
     **each_of(
         NAMED_FOR_ITS_LOSS,
+        "quota remove, "
         "auth reset-root-key, regions abandon-changes, regions accept-loss, regions replace, regions take-over",
     ),
     "apply": under_flag("--replace", "{folder}/other-keys.json --yes --to {http}"),

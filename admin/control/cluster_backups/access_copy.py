@@ -27,6 +27,7 @@ from catalog.dax.rows import DaxConfiguration
 from catalog.identities.rows import Revision, Role, User
 from catalog.kms.encryption_rows import EncryptionRow, KeyPermissionsRow
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
+from catalog.quotas.rows import Quotas
 from catalog.resource_policies.rows import ResourcePolicyRow
 from catalog.rows import TableRow
 from catalog.tables.system_tables import users_tables
@@ -54,7 +55,7 @@ PAUSE_S_PER_ROW: Final = 0.002
 _WATCHED: Final = (
     *(Revision, KeyringRow, AuthModeRow, EncryptionRow, KeyPermissionsRow),
     *(KmsKey, KmsAlias, KmsGrant, TableRow, ResourcePolicyRow),
-    *(FunctionRow, LayerRow, MappingRow, DestinationRow, DaxConfiguration),
+    *(FunctionRow, LayerRow, MappingRow, DestinationRow, DaxConfiguration, Quotas),
 )
 
 
@@ -79,6 +80,8 @@ def service_names(rows: Iterable[object]) -> Iterator[tuple[str, str]]:
             yield "alarm", row.name
         elif isinstance(row, DaxConfiguration):
             yield from (("DAX cluster", name) for name in row.clusters)
+        elif isinstance(row, Quotas):
+            yield from (("quotas of", f"{prefix}*") for prefix in row.limits)
 
 
 class AccessCopier(Reconciler):
@@ -137,7 +140,7 @@ class AccessCopier(Reconciler):
 
     def _present(self, earlier_tables: Iterable[KnownTable]) -> AccessCopy:
         view = self._view
-        kinds = FunctionRow, LayerRow, MappingRow, DestinationRow, DaxConfiguration
+        kinds = FunctionRow, LayerRow, MappingRow, DestinationRow, DaxConfiguration, Quotas
         rows = [row for kind in kinds for row in view.rows(kind).values()]
         return AccessCopy(
             self._context.now_ms(),

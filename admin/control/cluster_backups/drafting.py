@@ -46,19 +46,19 @@ from catalog.cluster_backups.wording import some
 from catalog.identities.rows import AccessKey, Entity
 from catalog.json_rows import table_of_text, table_text
 from catalog.kms.encryption_rows import KeyPermissionsRow
+from catalog.quotas.checks import check_growth
 from catalog.stretch import StrongTable
 from catalog.tables.encryption import Encryption, KeyName
 from catalog.tables.key_conversions import is_hidden
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import table_arn
-from catalog.tables.table_quotas import check_provisioned
 from catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.errors import DynamoDBError
-from datamodel.limits import TABLES_MAX
 from datamodel.policies.moving import UnmovablePolicy
 from proto.admin_pb2 import RestoreClusterRequest, RestoreTableRequest
 from runtime.access.secret_cipher import SecretCipher
 from runtime.cluster.new_tables import why_no_secrets
+from runtime.cluster.quotas import quotas_in
 from services.alarms.backups import alarm_notes, moved_alarms, other_alarms
 
 Request: TypeAlias = RestoreClusterRequest | RestoreTableRequest
@@ -314,8 +314,7 @@ class Drafter:
         """Refuse a plan whose tables the target cannot take."""
         target, now_ms = self._target, self._context.now_ms()
         tables = users_tables(target.view.tables.values())
-        if len(tables) + len(plan.tables) > TABLES_MAX:
-            raise Refused(f"this cluster would have more than {TABLES_MAX} tables")
+        quotas = quotas_in(target.view).without_defaults()
         for planned in plan.tables:
             source = table_of_text(planned.source)
             if source.key_schema.secret and (reason := why_no_secrets(target.view)):
@@ -325,8 +324,8 @@ class Drafter:
                 if planned.attachments is not None:
                     check_policies(planned.attachments, source, arns, now_ms)
                 draft = draft_of(planned, now_ms)
-                if draft.billing_mode == "PROVISIONED":
-                    check_provisioned(draft, tables, target.region)
+                if planned.name not in target.view.tables:  # else it is a strong table's bare row
+                    check_growth(None, draft, tables, quotas, target.region)
                     tables.append(draft)
             except UnmovablePolicy as error:
                 raise Refused(

@@ -62,6 +62,7 @@ from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
 from runtime.cluster.new_tables import creation, new_secret, numbered, with_secret
+from runtime.cluster.quotas import check_new_table, fetch_counter, quotas_in
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.history.table import HistoryUnavailable
@@ -255,8 +256,9 @@ class RestoreJobs:
         if not source.key_schema.secret and (source.strong is None or source.name != planned.name):
             secret = new_secret(self._catalog.view, self._context.random_bytes, is_in_memory=False)
             draft = with_secret(draft, secret)
-        counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
+        counter, view = await fetch_counter(self._catalog), self._catalog.view
         try:
+            check_new_table(view, draft, self._context.region, quotas_in(view).without_defaults())
             table, writes = creation(draft, counter)
         except DynamoDBError as error:
             raise Refused(f"table {planned.name}: {error.message}") from None

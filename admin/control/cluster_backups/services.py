@@ -1,4 +1,4 @@
-"""Restores what a cluster serves besides tables: functions, triggers, DAX clusters and dashboards.
+"""Restores what a cluster serves besides tables: functions, triggers, DAX clusters, quotas and dashboards.
 
 All of it is added after the tables, and every step may be repeated. What exists under a name is never replaced.
 """
@@ -25,12 +25,14 @@ from catalog.cluster_backups.triggers import (
 )
 from catalog.cluster_backups.wording import some
 from catalog.dax.rows import CONFIGURATION, DaxConfiguration
+from catalog.quotas.rows import NO_QUOTAS, PREFIXES_MAX, QUOTAS, Quotas
 from catalog.stored_rows import row_key
 from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow, TriggerState
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.quotas import quotas_in
 from runtime.history.dashboards import SavedDashboard, add_dashboard, read_dashboards
 from services.triggers.mappings import MAPPINGS_MAX
 
@@ -84,6 +86,7 @@ class ServicePlanner:
             mappings=tuple(triggers.mappings),
             destinations=tuple(triggers.destinations),
             dax=self._dax(saved),
+            quotas=self._quotas(saved),
             dashboards_key=await self._dashboards(copy),
         )
 
@@ -97,6 +100,22 @@ class ServicePlanner:
             if merged.configuration != there and self._remarks.may_add(kind, added):
                 self._remarks.notes += merged.notes
                 return configuration
+        return None
+
+    def _quotas(self, saved: ParsedRows) -> Quotas | None:
+        there = quotas_in(self._target.view)
+        for quotas in saved.of(Quotas):  # there is at most one
+            self._remarks.omissions += [
+                Omission("quotas of", f"{prefix}*", NAMESAKE)
+                for prefix, limits in quotas.limits.items()
+                if there.limits.get(prefix, limits) != limits
+            ]
+            added = some(f"{prefix}*" for prefix in quotas.limits if prefix not in there.limits)
+            if added and self._remarks.may_add("quotas of", added):
+                if len(there.with_those_of(quotas).limits) > PREFIXES_MAX:
+                    raise Refused(f"more than {PREFIXES_MAX} prefixes would have quotas")
+                self._remarks.notes.append(f"Quotas that are restored: {added}.")
+                return quotas
         return None
 
     async def _dashboards(self, copy: CatalogCopy) -> str:
@@ -155,6 +174,8 @@ async def add_services(
             await catalog.write([touched, added, unchanged(order)])
     if planned.dax is not None:
         await _add_dax(context, planned.dax, order)
+    if planned.quotas is not None:
+        await _add_quotas(context, planned.quotas, order)
     if planned.dashboards_key:
         try:
             saved = await stored.read(context.store, planned.dashboards_key, list[SavedDashboard])
@@ -200,6 +221,15 @@ async def await_triggers(context: BackupContext, order: RestoreOrderRow) -> list
 
 def _triggers_in(view: CatalogView) -> list[TriggerRow]:
     return [*view.rows(MappingRow).values(), *view.rows(DestinationRow).values()]
+
+
+async def _add_quotas(context: BackupContext, saved: Quotas, order: RestoreOrderRow) -> None:
+    there = await context.catalog.fetch(Quotas, QUOTAS) or NO_QUOTAS
+    if (merged := there.with_those_of(saved)) != there:
+        write = update if there.version else insert
+        await context.catalog.write(
+            [write(replace(merged, version=there.version + 1)), unchanged(order)]
+        )
 
 
 async def _add_dax(context: BackupContext, saved: DaxConfiguration, order: RestoreOrderRow) -> None:

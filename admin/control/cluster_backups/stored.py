@@ -25,6 +25,7 @@ from catalog.cluster_backups.omissions import Omission
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.cluster_backups.settings import Attachments
 from catalog.dax.rows import DaxConfiguration
+from catalog.quotas.rows import Quotas
 from catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
 from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
 from runtime.archive.formats import Damaged, encode_document
@@ -184,6 +185,7 @@ class PlannedServices:
         dashboards_key: The key of the object with the dashboards; empty if none is added.
         newer_functions: Those that an admin without layers would restore wrongly. It ignores the fields from here.
         code_keys: The key of the object with each zip file, by the file's new id.
+        quotas: The backup's; None if the cluster has quotas for each of its prefixes.
     """
 
     functions: tuple[PlannedFunction, ...] = ()
@@ -197,6 +199,7 @@ class PlannedServices:
     layers: tuple[LayerRow, ...] = ()
     counters: tuple[VersionCounter, ...] = ()
     code_keys: dict[str, str] = field(default_factory=dict)
+    quotas: Quotas | None = None
 
 
 @dataclass(frozen=True, slots=True)

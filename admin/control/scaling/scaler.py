@@ -50,6 +50,7 @@ from runtime.cluster.catalog import (
     remove,
     update,
 )
+from runtime.cluster.quotas import admit_change
 from services.scaling.capacity import capacity_of, part_of, with_capacity
 from services.scaling.scheduled_actions import act, due_actions
 from services.scaling.tracking import Decision, decide, decide_on_alarm
@@ -296,6 +297,7 @@ class Scaler(Reconciler):
             before = capacity_of(part, place)
             try:
                 changed = self._changed_table(table, place, change.capacity, now_ms)
+                claim = await admit_change(self._catalog, table, changed, self._region)
             except ResourceInUseError:
                 self._decided.pop(row.name, None)
                 return False
@@ -307,7 +309,7 @@ class Scaler(Reconciler):
                     )
                 )
             else:
-                writes = [update(changed)]
+                writes = [update(changed), *claim]
                 writes += [insert(job) for job in change_jobs(table, changed, now_ms)]
                 self._changes.labels("out" if change.capacity > before else "in").inc()
                 told.append(
@@ -334,10 +336,7 @@ class Scaler(Reconciler):
     def _changed_table(
         self, table: TableDescription, place: Place, capacity: int, now_ms: int
     ) -> TableDescription:
-        tables = self._catalog.view.tables.values()
-        changed = with_capacity(
-            table, place, capacity, tables, self._region, now_ms, self._change_limits
-        )
+        changed = with_capacity(table, place, capacity, now_ms, self._change_limits)
         return noted(table, changed, now_ms, is_own=True)
 
     async def _told(self, place: Place, told: Sequence[Activity], now_ms: int) -> list[RowWrite]:

@@ -1,13 +1,14 @@
 """Assembles the parts of an admin that maintain the cluster's history."""
 
 from admin.control.features import AdminContext, Feature
+from admin.control.quotas.sizes import QuotaSizes
 from admin.control.watching.gauges import Gauges
 from admin.control.watching.history_size import HistorySize
 from admin.control.watching.limits import LimitWatch
 
 
 class WatchingFeature(Feature):
-    """Records the cluster's gauges, watches its limits, and keeps the history within `history_bytes`."""
+    """Records the cluster's gauges, watches its limits and quotas, and keeps the history within `history_bytes`."""
 
     def __init__(self, context: AdminContext, history_bytes: int) -> None:
         catalog, nodes, history = context.catalog, context.nodes, context.history
@@ -22,4 +23,5 @@ class WatchingFeature(Feature):
             ),
             HistorySize(catalog, nodes, history.table, history_bytes, context.platform.registry),
             LimitWatch(catalog.view, context.platform.registry),
+            QuotaSizes(context),
         )

@@ -17,13 +17,14 @@ from admin.control.strong_tables.sizes import fetch_strong_sizes
 from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.watching.usage.keeper import UsageKeeper
 from catalog.insight_rows import InsightRow
+from catalog.quotas import rows as quota_rows
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import Provisioned, TableDescription
 from datamodel.items.key_encoding import index_of_key
-from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLE_CAPACITY_UNITS_MAX
 from runtime.cluster.catalog import CatalogClient, remove
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.quotas import quotas_in
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from services.metrics.series import (
@@ -109,7 +110,10 @@ class Gauges(Reconciler):
         if is_slow_due:
             self._slow_period = int(now_s // SLOW_S)
             sizes = await self._sizes_of(tables, reports)
-            values += (*of_settings(tables), *self._changed_sizes(tables, sizes, now_s))
+            values += (
+                *of_settings(tables, quotas_in(view)),
+                *self._changed_sizes(tables, sizes, now_s),
+            )
         for number, (series, value, unit) in enumerate(values, 1):
             self._history.recorder.count(series, value, unit, now_s)
             if number % SLICE_VALUES == 0:
@@ -229,11 +233,14 @@ def of_nodes(reports: Sequence[Report]) -> Iterator[Value]:
             yield series_of(CLUSTER, "FreeBytes", Node=report.name), report.free_bytes, BYTES
 
 
-def of_settings(tables: Sequence[TableDescription]) -> Iterator[Value]:
+def of_settings(tables: Sequence[TableDescription], quotas: quota_rows.Quotas) -> Iterator[Value]:
     """What tables and the account may use."""
     usage = {"Service": "DynamoDB", "Type": "Resource", "Class": "None"}
     yield series_of(USAGE, "ResourceCount", Resource="TableCount", **usage), len(tables), COUNT
+    limits = quotas.of(quota_rows.CLUSTER)
     for kind in ("Read", "Write"):
+        of_all = limits[quota_rows.UNITS[kind.lower()]]
+        of_each = limits[quota_rows.TABLE_UNITS[kind.lower()]]
         provisioned = [0]
         for table in tables:
             described: list[Provisioned] = [table, *table.global_indexes]
@@ -247,11 +254,11 @@ def of_settings(tables: Sequence[TableDescription]) -> Iterator[Value]:
                     yield of_table(name, table.name, index), units, COUNT
                 elif cap is not None and cap > 0:
                     yield of_table(f"OnDemandMax{kind}RequestUnits", table.name, index), cap, COUNT
-        of_account = 100 * sum(provisioned) / ACCOUNT_CAPACITY_UNITS_MAX
-        of_largest = 100 * max(provisioned) / TABLE_CAPACITY_UNITS_MAX
+        of_account = 100 * sum(provisioned) / of_all
+        of_largest = 100 * max(provisioned) / of_each
         resource = f"AccountProvisioned{kind}CapacityUnits"
         yield series_of(USAGE, "ResourceCount", Resource=resource, **usage), sum(provisioned), COUNT
         yield Series(DYNAMODB, f"AccountProvisioned{kind}CapacityUtilization"), of_account, PERCENT
         yield Series(DYNAMODB, f"MaxProvisionedTable{kind}CapacityUtilization"), of_largest, PERCENT
-        yield Series(DYNAMODB, f"AccountMax{kind}s"), ACCOUNT_CAPACITY_UNITS_MAX, COUNT
-        yield Series(DYNAMODB, f"AccountMaxTableLevel{kind}s"), TABLE_CAPACITY_UNITS_MAX, COUNT
+        yield Series(DYNAMODB, f"AccountMax{kind}s"), of_all, COUNT
+        yield Series(DYNAMODB, f"AccountMaxTableLevel{kind}s"), of_each, COUNT

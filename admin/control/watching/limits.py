@@ -19,14 +19,14 @@ from catalog.identities.rows import Group, ManagedPolicy, OidcProvider, Role, Us
 from catalog.identities.rules import QUOTAS
 from catalog.insight_rows import RULES_MAX, InsightRow
 from catalog.kms.rows import ALIASES_MAX, GRANTS_MAX, KEYS_MAX, KmsAlias, KmsGrant, KmsKey
+from catalog.quotas.checks import use_of
+from catalog.quotas.rows import CLUSTER
 from catalog.scaling.rows import TARGETS
 from catalog.scaling.targets import TARGETS_MAX
-from catalog.tables.system_tables import users_tables
-from catalog.tables.table_descriptions import Provisioned
 from catalog.triggers.rows import FunctionRow, MappingRow
 from catalog.triggers.version_rows import AliasRow, LayerRow, VersionRow
-from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLES_MAX
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.quotas import quotas_in
 from services.alarms.requests import ALARMS_MAX, INSIGHTS_ALARMS_MAX
 from services.alarms.verdicts import select_in
 from services.triggers.functions import FUNCTIONS_MAX
@@ -57,21 +57,15 @@ class Usage(Struct, frozen=True):
 
 def usages(view: CatalogView) -> tuple[Usage, ...]:
     """Return the usage of each limit, counted as the check that enforces it counts. Pure."""
-    rows, tables, alarms = (
-        view.rows,
-        users_tables(view.tables.values()),
-        view.rows(AlarmRow).values(),
-    )
-    billed: list[Provisioned] = [*tables, *(each for t in tables for each in t.global_indexes)]
+    rows, alarms, quotas = view.rows, view.rows(AlarmRow).values(), quotas_in(view)
+    of_tables = use_of(CLUSTER, view.tables.values(), quotas)
     with_query = sum(bool(select_in(each.settings)) for each in alarms)
     insight_rules = sum(len(each.kinds) for each in rows(InsightRow).values())
     targets = sum(name.startswith(TARGETS) for name in view.scaling)
     return (
         Usage("backups", len(rows(BackupRow)), BACKUPS_MAX),
         Usage("cluster_backups", len(rows(ClusterBackupRow)), CLUSTER_BACKUPS_MAX),
-        Usage("tables", len(tables), TABLES_MAX),
-        Usage("read_units", sum(each.read_units for each in billed), ACCOUNT_CAPACITY_UNITS_MAX),
-        Usage("write_units", sum(each.write_units for each in billed), ACCOUNT_CAPACITY_UNITS_MAX),
+        *(Usage(name, used, quotas.of(CLUSTER)[name]) for name, used in of_tables.items()),
         Usage("scalable_targets", targets, TARGETS_MAX),
         Usage("insight_rules", insight_rules, RULES_MAX),
         Usage("alarms", sum(not each.target for each in alarms), ALARMS_MAX),

@@ -13,10 +13,9 @@ from catalog.backups.overrides import RestoreRequest, table_request
 from catalog.backups.restores import check_can_restore, render_summary
 from catalog.backups.rows import Moment, RestoreRow
 from catalog.backups.wording import invalid_request
-from catalog.rows import NEXT_TABLE_ID, SettingRow
+from catalog.quotas.checks import check_can_begin
 from catalog.tables.encryption import same_key
 from catalog.tables.table_descriptions import TableDescription, table_arn
-from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
 from datamodel.api.requests.tables import SSESpecification
 from datamodel.errors import (
     AccessDeniedError,
@@ -38,6 +37,7 @@ from runtime.archive.formats import home_in
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.new_tables import creation, why_no_secrets, with_secret
+from runtime.cluster.quotas import check_new_table, fetch_counter
 from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.encryption.archived_keys import keyed_object
 from runtime.objects.store import StoreError
@@ -98,14 +98,12 @@ async def restore(
         asked, now = table_request(request, source.table), now_ms(call)
         draft = _with_source_secret(draft_table(asked, name, call, now), source, call)
         # The counter is read first: a restore that begins after that changes it, so none is overlooked.
-        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
+        counter = await fetch_counter(catalog, left_s(call))
         target = await fetch_table(name, call, left_s(call))
         restores = await catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
         check_can_restore(target, source.backup_arn, restores)
-        tables = catalog.view.tables.values()
-        check_can_add(tables)
-        check_provisioned(draft, tables, services.region)
-        check_requested_on_demand(asked, services.region)
+        check_new_table(catalog.view, draft, services.region)
+        check_can_begin(catalog.view.tables.values())
         check_key(catalog.view, source.moment.table_id)
         _require_source_key(source, call)
         if request.SSESpecificationOverride is None:

@@ -11,7 +11,7 @@ from catalog.global_tables.replica_scaling import (
     setting_of,
 )
 from catalog.global_tables.replica_updates import already_there, is_protected, update_replicas
-from catalog.global_tables.shared_settings import with_keys, with_settings
+from catalog.global_tables.shared_settings import as_in_region, with_keys, with_settings
 from catalog.scaling.targets import ScalableTarget
 from catalog.tables.encryption import MANAGED_ALIAS, KeyName
 from catalog.tables.table_descriptions import TableDescription
@@ -64,14 +64,17 @@ async def replica_change(
         return TableUpdate(_with_targets(update.table, targets, call), update.shown)
 
     name = table.name
-    change(table)
+    planned = change(table).table
     keys = await _replica_keys(updates, table, call)
     (update, *_) = updates
     if update.Create is not None:
         targets = await fetch_table_targets(name, call)
         check_writes_are_scaled(table, targets)
         try:
-            found = await describe_new_member(update.Create.RegionName, table, call)
+            region = update.Create.RegionName
+            found = await describe_new_member(
+                region, as_in_region(planned, region, now_ms(call)), call
+            )
         except RegionUnavailable as error:
             raise ServiceUnavailableError from error
         if found is not None:

@@ -12,7 +12,6 @@ from catalog.jobs import change_jobs
 from catalog.regions import Replication
 from catalog.scaling.targets import Place, ScalableTarget
 from catalog.tables.table_descriptions import TableDescription
-from catalog.tables.table_quotas import check_provisioned
 from router.context import Call
 from router.services.scaling.target_rows import change_target, fetch_table_targets
 from router.tables.management import change_table, hold_until_shared, now_ms
@@ -97,9 +96,6 @@ async def change_settings(
         changed = aligned(with_settings(table, settings(table, table.replication), now), now)
         if changed == table:
             return table, ()
-        if changed.read_units > table.read_units or changed.write_units > table.write_units:
-            tables = call.services.catalog.view.tables.values()
-            check_provisioned(changed, tables, call.services.region)
         changed = replace(changed, version=table.version + 1)
         return changed, [insert(job) for job in change_jobs(table, changed, now)]
 

@@ -5,11 +5,10 @@ from typing import Any
 
 import msgspec
 
+from catalog.quotas.checks import check_can_begin
 from catalog.resource_policies.requests import with_document
 from catalog.resource_policies.rows import ResourcePolicyRow
-from catalog.rows import NEXT_TABLE_ID, SettingRow
 from catalog.tables.table_descriptions import TableDescription
-from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
 from datamodel.api.requests.tables import CreateTableInput, WarmThroughput
 from datamodel.errors import (
     ResourceInUseError,
@@ -30,6 +29,7 @@ from router.tables.management import (
 )
 from runtime.cluster.catalog import WritePlan, insert
 from runtime.cluster.new_tables import creation
+from runtime.cluster.quotas import admit_table
 
 
 async def handle(request: CreateTableInput, call: Call) -> Mapping[str, Any]:
@@ -78,12 +78,9 @@ async def _store(
         existing = await fetch_table(draft.name, call, left_s(call))
         if existing is not None:
             raise _exists(existing)
-        tables = catalog.view.tables.values()
-        check_can_add(tables)
-        check_provisioned(draft, tables, region)
-        check_requested_on_demand(request, region)
+        counter = await admit_table(catalog, draft, region, left_s(call))
+        check_can_begin(catalog.view.tables.values())
         keyed = await with_key(draft, request.SSESpecification, call)
-        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
         table, rows = creation(keyed, counter)
         if request.ResourcePolicy is not None:
             bindings = await check_and_bind(request.ResourcePolicy, call, for_stream=False)

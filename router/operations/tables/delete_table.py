@@ -8,10 +8,10 @@ from catalog.backups.rows import STUCK_MS
 from catalog.global_tables.key_secrets import must_convert_first
 from catalog.global_tables.replica_updates import is_protected, keys_in_conversion
 from catalog.job_kinds import DELETE_TABLE
+from catalog.quotas.checks import check_can_begin
 from catalog.strong_tables.refusals import check_can_delete_replica, check_is_not_converting
 from catalog.strong_tables.set_back import is_before_commit_point
 from catalog.tables.table_descriptions import TableDescription, deleted_part, table_not_found
-from catalog.tables.table_quotas import check_can_begin
 from catalog.tables.table_updates import check_can_delete
 from datamodel.api.requests.tables import DeleteTableInput
 from datamodel.errors import ValidationError

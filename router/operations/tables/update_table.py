@@ -21,7 +21,6 @@ from catalog.strong_tables.refusals import (
 )
 from catalog.tables.encryption import KeyName, requested_key
 from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
-from catalog.tables.table_quotas import check_provisioned, check_requested_on_demand
 from catalog.tables.table_updates import TableUpdate, check_update, update_table
 from datamodel.api.requests.tables import UpdateTableInput
 from router.context import Call
@@ -117,7 +116,6 @@ async def _update_row(
             updated = update_table(request, table, now, services.change_limits, key)
             changed = with_scaling(noted(table, updated.table, now), scaling, call)
             updated = replace(updated, table=changed)
-        _check_quotas(request, updated.table, call)
         updates[:] = [updated]
         writes = [insert(job) for job in change_jobs(table, updated.table, now)]
         return updated.table, writes + stream_writes(table, updated.table, call)
@@ -148,7 +146,6 @@ async def _update_stretch_row(
 
     def change(table: TableDescription) -> TableDescription:
         updates[:] = [update_table(request, table, now_ms(call), call.services.change_limits)]
-        _check_quotas(request, updates[0].table, call)
         return updates[0].table
 
     stretch = await change_shared_settings(replica, call, change)
@@ -158,13 +155,6 @@ async def _update_stretch_row(
     await hold_until_copied(replica.name, call)
     shown = as_answered(replica, updates[0].shown)
     return _answer_update(replace(updates[0], shown=shown), sizes, call)
-
-
-def _check_quotas(request: UpdateTableInput, changed: TableDescription, call: Call) -> None:
-    services = call.services
-    if request.ProvisionedThroughput is not None or request.GlobalSecondaryIndexUpdates:
-        check_provisioned(changed, services.catalog.view.tables.values(), services.region)
-    check_requested_on_demand(request, services.region)
 
 
 def _answer(table: TableDescription, call: Call) -> Mapping[str, Any]:

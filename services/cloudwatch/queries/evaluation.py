@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple, Protocol
 
+from catalog.quotas.rows import DEFAULTS
 from services.cloudwatch.errors import ValidationError
 from services.cloudwatch.queries.functions import (
     FUNCTIONS,
@@ -99,6 +100,9 @@ class Source(Protocol):
     async def spend(self, points: int) -> None:
         """Charge work on `points` points to the request."""
 
+    def quotas(self) -> Mapping[str, int]:
+        """Return the cluster's quotas by name."""
+
 
 class Result(NamedTuple):
     """One time series that a query gave. `is_listed`: its expression gives a list, of however many."""
@@ -191,6 +195,9 @@ class _Nothing:
     async def spend(self, points: int) -> None:
         pass
 
+    def quotas(self) -> Mapping[str, int]:
+        return DEFAULTS
+
 
 class _Evaluation:
     def __init__(self, plan: Plan, span: Span, source: Source, account_id: str) -> None:
@@ -213,7 +220,9 @@ class _Evaluation:
                 value = await self._select(query.what, name, max(period_s, MINUTE_S))
             else:
                 with blamed_on(name):
-                    value = await self._operand(query.what, Scope(periods, self._source.spend))
+                    value = await self._operand(
+                        query.what, Scope(periods, self._source.spend, self._source.quotas)
+                    )
                 if isinstance(value, Line):
                     value = value._replace(label=name)
             self._values[name, period_s] = value

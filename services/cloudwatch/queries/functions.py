@@ -7,7 +7,7 @@ from functools import partial
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple, TypeAlias
 
-from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX, TABLES_MAX
+from catalog.quotas.rows import TABLES, UNITS
 from services.cloudwatch.queries.lines import Line, Points, Value, or_nan
 from services.cloudwatch.queries.syntax import ExpressionError, Text, Word
 from services.metrics.series import USAGE
@@ -20,9 +20,9 @@ _Pairs: TypeAlias = Iterator[tuple[int, float]]
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _QUOTAS: Final = {
-    "TableCount": TABLES_MAX,
-    "AccountProvisionedReadCapacityUnits": ACCOUNT_CAPACITY_UNITS_MAX,
-    "AccountProvisionedWriteCapacityUnits": ACCOUNT_CAPACITY_UNITS_MAX,
+    "TableCount": TABLES,
+    "AccountProvisionedReadCapacityUnits": UNITS["read"],
+    "AccountProvisionedWriteCapacityUnits": UNITS["write"],
 }
 
 
@@ -33,10 +33,12 @@ class Scope(NamedTuple):
         periods: The first second of each period that is asked for. All lines of an expression share them.
         spend: Awaited with the number of points before work on them. It lets other work run, and raises past a
             limit.
+        quotas: Returns the cluster's quotas by name.
     """
 
     periods: range
     spend: Callable[[int], Awaitable[None]]
+    quotas: Callable[[], Mapping[str, int]]
 
     async def all_periods(self) -> range:
         """Return the periods for a line that has a point in each."""
@@ -213,7 +215,7 @@ async def _service_quota(scope: Scope, arguments: Sequence[Argument]) -> Value:
     quota = _QUOTAS.get(dict(line.series.dimensions).get("Resource", ""))
     if line.series.namespace != USAGE or quota is None:
         raise ExpressionError("There is no service quota associated to this metric")
-    return await _time_series(scope, [float(quota)])
+    return await _time_series(scope, [float(scope.quotas()[quota])])
 
 
 async def _period(scope: Scope, arguments: Sequence[Argument]) -> Value:

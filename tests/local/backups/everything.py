@@ -10,6 +10,7 @@ import boto3
 
 from catalog.erasures.rows import ErasureRow
 from datamodel.items.erased_keys import erased_keys
+from proto.admin_pb2 import SetQuotaRequest
 from quorate._local.control.routes import Control
 from quorate._local.flags import flags_of
 from quorate._local.front_door import FrontDoor
@@ -92,6 +93,8 @@ async def use_everything(cluster, world):
     keys = erased_keys("S", bytes(16), [{"S": "forgotten"}], [])
     erasure = ErasureRow("plain", "e1", keys, int(cluster.database.now() * 1e6))
     await cluster.admin.catalog.write([insert(erasure)])
+    quota = SetQuotaRequest(prefix="orders", limits={"tables": 5, "bytes": 1 << 30})
+    await cluster.admin.api.SetQuota(quota, None)
     return mapping
 
 

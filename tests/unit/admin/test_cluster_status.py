@@ -324,6 +324,7 @@ def test_the_service_answers_over_grpc_and_has_health():
                 "us-east-1",
                 "000000000000",
                 lambda: 1.0,
+                admin_context=None,
                 cluster_backups=None,
                 encryption=None,
                 triggers=None,

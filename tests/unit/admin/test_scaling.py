@@ -4,9 +4,11 @@ import os
 from dataclasses import replace
 
 import msgspec
+import pytest
 from prometheus_client import CollectorRegistry
 
 from admin.control.scaling.scaler import ORPHAN_MS, POLL_MS, Scaler
+from catalog.quotas.rows import Quotas
 from catalog.scaling.activities import Activities
 from catalog.scaling.rows import (
     ACTIVITIES,
@@ -126,6 +128,20 @@ def test_what_dynamodb_refuses_is_told_and_not_tried_again():
         assert activity.message.startswith(
             "Failed to set read capacity units to 50000. Reason: The requested ReadCapacityUnits, 50000, is above"
         )
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("quota", "units"), [(19, 10), (20, 20)])
+def test_scaling_is_held_to_the_quota_of_a_prefix(quota, units):
+    async def scenario(control):
+        await control.created(PROVISIONED)
+        control.ask(Quotas({"ord": {"read_units": quota}}, version=1))
+        await put(control, msgspec.structs.replace(TARGET, min_capacity=20, is_unbounded=True))
+        await scaler(control).reconcile()
+        assert control.table().read_units == units
+        (activity,) = told(control).newest
+        assert ("quorate quota set ord --read-units" in activity.message) == (units == 10)
 
     run(scenario)
 

@@ -372,11 +372,13 @@ def test_a_mark_moves_on_when_it_is_looked_at():
 
 def test_allowances_of_tables():
     index = GlobalIndex("i", 1, (("pk", "S"),), read_units=5, write_units=3)
-    assert allowances(index, "PROVISIONED") == (provisioned(5), provisioned(3))
+    assert allowances(index, "PROVISIONED", (1, 1)) == (provisioned(5), provisioned(3))
     warm = replace(index, warm_read_units=12_000, warm_write_units=50_000, max_read_units=100)
-    reads, writes = allowances(warm, "PAY_PER_REQUEST")
+    reads, writes = allowances(warm, "PAY_PER_REQUEST", (50, 60_000))
     assert (reads.rate, reads.ceiling, reads.is_capped) == (100, 100, True)
-    assert (writes.rate, writes.ceiling, writes.is_capped) == (50_000, 50_000, False)
+    assert (writes.rate, writes.ceiling, writes.is_capped) == (50_000, 60_000, False)
+    _, writes = allowances(warm, "PAY_PER_REQUEST", (50, 1_000))
+    assert (writes.rate, writes.ceiling, writes.is_capped) == (1_000, 1_000, False)
 
 
 TABLE_TEXT = "The level of configured provisioned throughput for the table was exceeded."

@@ -33,6 +33,7 @@ def scenario_with(commands):
             "us-east-1",
             "000000000000",
             lambda: control.seconds,
+            admin_context=None,
             cluster_backups=None,
             encryption=None,
             triggers=None,

@@ -204,12 +204,16 @@ def test_throughput_of_an_index_is_there_at_once():
         (
             {"OnDemandThroughput": {"MaxReadRequestUnits": 40_001}},
             "Subscriber limit exceeded: Requested MaxReadRequestUnits for OnDemandThroughput for "
-            "index : gsi exceeds TableMaxReadCapacityUnits of the account in region us-east-1",
+            "index : gsi exceeds TableMaxReadCapacityUnits of the account in region us-east-1. "
+            "The quota table_read_units of the cluster is 40000. "
+            "An operator can raise it with `quorate quota set --table-read-units`.",
         ),
         (
             {"WarmThroughput": {"WriteUnitsPerSecond": 40_001}},
             "Subscriber limit exceeded: Requested WriteUnitsPerSecond for WarmThroughput for "
-            "index gsi exceeds TableMaxWriteCapacityUnits of the account in region us-east-1",
+            "index gsi exceeds TableMaxWriteCapacityUnits of the account in region us-east-1. "
+            "The quota table_write_units of the cluster is 40000. "
+            "An operator can raise it with `quorate quota set --table-write-units`.",
         ),
     ],
 )

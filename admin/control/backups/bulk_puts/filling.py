@@ -19,6 +19,7 @@ from admin.control.backups.sources import read_batches
 from admin.control.jobs import NotYet
 from catalog.backups.bulk_puts import BulkRow, Tally
 from catalog.backups.positions import Position
+from catalog.quotas.checks import why_full
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import (
     ConditionalCheckFailedError,
@@ -39,6 +40,7 @@ from proto.wire.messages import Reason
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.quotas import quotas_in
 from runtime.objects.store import Listed, ObjectChanged, ObjectStore, StoreUnavailable
 
 log = logging.getLogger(__name__)
@@ -227,6 +229,8 @@ class Filling:
             raise Stopped(_NO_TABLE)
         if refusal := key_refusal(self._view, table.table_id):
             raise Stopped(Failure(KEY_INACCESSIBLE, refusal))
+        if reason := why_full(table.name, quotas_in(self._view)):
+            raise Stopped(Failure(f"DynamoDB{ItemCollectionSizeLimitExceededError.code}", reason))
         return table
 
     async def _checkpoint(self) -> None:

@@ -37,9 +37,12 @@ from catalog.backups.imports import (
     validation_message,
 )
 from catalog.job_kinds import Step
+from catalog.quotas.checks import why_full
 from catalog.rows import JobRow
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import LimitExceededError
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
+from runtime.cluster.quotas import quotas_in
 from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import Bucket, ObjectChanged, ObjectStore, StoreUnavailable
 from runtime.process.platform import Platform
@@ -176,6 +179,8 @@ class ImportJobs:
         self, job: JobRow, table: TableDescription, sorter: Sorter, tally: "_Tally", step: Step
     ) -> JobRow:
         """End a round: write its items, and then store the progress."""
+        if reason := why_full(table.name, quotas_in(self._catalog.view)):
+            raise _Failed(Failure(LimitExceededError.code, reason))
         await self._loads.fill_sorted(table, sorter)
         return await self._note(job, tally, step)
 

@@ -1,7 +1,6 @@
 """Gathers what is known of one table. It reads one series at a time, and lets the loop run between them."""
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import product
 from typing import Final
@@ -9,12 +8,12 @@ from typing import Final
 from admin.control.node_reports import Report
 from admin.control.strong_tables.sizes import fetch_strong_sizes
 from catalog.insight_rows import PKT, InsightRow, insight_row_name
+from catalog.quotas.checks import spare_units
 from catalog.scaling.rows import TARGETS, read_target
 from catalog.scaling.targets import Place, Side
-from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.limits import ACCOUNT_CAPACITY_UNITS_MAX
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.quotas import quotas_in
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from services.advice import problems
@@ -68,9 +67,6 @@ class TableReader:
             for replica in () if isinstance(report, str) else report.replicas:
                 group, figures = replica.partition.group, (replica.size_bytes, replica.item_count)
                 self._sizes[group] = max(self._sizes.get(group, figures), figures)
-        self._provisioned: Counter[Side] = Counter()
-        for table in users_tables(view.tables.values()):
-            self._provisioned.update(_provisioned(table))
 
     async def usage(self, table: TableDescription, covered: Span) -> TableUsage:
         """What the table has used in the part of the span in which it was there."""
@@ -90,7 +86,14 @@ class TableReader:
         if table.is_remote:
             found = await fetch_strong_sizes(self._stretch, [table])
             sizes = [(size_bytes, items) for items, size_bytes in found.values()]
-        return TableUsage(table, span, parts, sum(s[0] for s in sizes), sum(s[1] for s in sizes))
+        return TableUsage(
+            table,
+            span,
+            parts,
+            sum(s[0] for s in sizes),
+            sum(s[1] for s in sizes),
+            quotas_in(self._view).ceilings(table.name),
+        )
 
     async def _sums(self, series: Series, span: Span) -> list[float]:
         await asyncio.sleep(0)
@@ -114,10 +117,8 @@ class TableReader:
     ) -> list[Finding]:
         """Throttles, large items and savings. A table that throttles is not told how to pay less."""
         table, found = usage.table, list[Finding]()
-        own = _provisioned(table)
-        reads, writes = (
-            ACCOUNT_CAPACITY_UNITS_MAX - self._provisioned[side] + own[side] for side in _SIDES
-        )
+        tables, quotas = self._view.tables.values(), quotas_in(self._view)
+        reads, writes = (spare_units(table, side, tables, quotas) for side in _SIDES)
         spare = reads, writes
         if any(side.consumed for side in usage.sides):
             for part, side in product(usage.parts, _SIDES):
@@ -175,10 +176,3 @@ class TableReader:
             for points in (await self._history.metrics.read(series, *usage.span)).values():
                 seen_s[index.name] = min(points)
         return list(problems.unused(usage, asked, seen_s, self._commands))
-
-
-def _provisioned(table: TableDescription) -> dict[Side, int]:
-    return {
-        "read": table.read_units + sum(index.read_units for index in table.global_indexes),
-        "write": table.write_units + sum(index.write_units for index in table.global_indexes),
-    }

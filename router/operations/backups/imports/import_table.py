@@ -8,8 +8,7 @@ from catalog.backups.arns import new_id
 from catalog.backups.import_requests import check_can_import, is_repeated, new_import, table_request
 from catalog.backups.imports import ImportRow, render_import
 from catalog.job_kinds import IMPORT_TABLE
-from catalog.rows import NEXT_TABLE_ID, SettingRow
-from catalog.tables.table_quotas import check_can_add, check_provisioned, check_requested_on_demand
+from catalog.quotas.checks import check_can_begin
 from datamodel.api.requests.bulk import ImportTableInput
 from datamodel.errors import ImportConflictError, ResourceInUseError
 from router.context import Call
@@ -19,6 +18,7 @@ from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, draft_table, hold, left_s, now_ms
 from runtime.cluster.catalog import WritePlan, insert
 from runtime.cluster.new_tables import creation
+from runtime.cluster.quotas import admit_table
 
 
 async def handle(request: ImportTableInput, call: Call) -> Mapping[str, Any]:
@@ -42,12 +42,9 @@ async def handle(request: ImportTableInput, call: Call) -> Mapping[str, Any]:
         if existing is not None:
             raise ResourceInUseError(f"Table already exists: {name}")
         check_can_import(catalog.view.jobs.values())
-        tables = catalog.view.tables.values()
-        check_can_add(tables)
-        check_provisioned(draft, tables, services.region)
-        check_requested_on_demand(asked, services.region)
+        counter = await admit_table(catalog, draft, services.region, left_s(call))
+        check_can_begin(catalog.view.tables.values())
         keyed = await with_key(draft, asked.SSESpecification, call)
-        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
         table, writes = creation(replace(keyed, is_loading=True), counter)
         row, job = new_import(request, import_id, table)
         return [*writes, insert(row), insert(job), *claim.writes], row

@@ -49,6 +49,7 @@ def scenario_with(commands):
             HERE,
             "000000000000",
             lambda: 1.0,
+            admin_context=None,
             cluster_backups=None,
             encryption=None,
             triggers=None,

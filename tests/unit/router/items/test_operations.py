@@ -387,8 +387,8 @@ def test_a_table_deleted_under_a_request(plain):
 
 def test_describe_limits_and_endpoints(plain):
     assert plain.ok("DescribeLimits") == {
-        "AccountMaxReadCapacityUnits": 80_000,
-        "AccountMaxWriteCapacityUnits": 80_000,
+        "AccountMaxReadCapacityUnits": 100_000_000,
+        "AccountMaxWriteCapacityUnits": 100_000_000,
         "TableMaxReadCapacityUnits": 40_000,
         "TableMaxWriteCapacityUnits": 40_000,
     }

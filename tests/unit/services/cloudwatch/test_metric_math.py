@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from catalog.quotas.rows import DEFAULTS
 from datamodel.limits import TABLES_MAX
 from datamodel.protocols.steps import at_once
 from services.cloudwatch.errors import ValidationError
@@ -48,6 +49,9 @@ class Memory:
 
     async def listed(self, namespace):
         return [Series("N", name) for name in METRICS]
+
+    def quotas(self):
+        return DEFAULTS
 
     async def spend(self, points):
         pass

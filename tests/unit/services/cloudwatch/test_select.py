@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 
+from catalog.quotas.rows import DEFAULTS
 from datamodel.protocols.steps import at_once
 from services.cloudwatch.errors import ValidationError
 from services.cloudwatch.queries.evaluation import Span, evaluate
@@ -40,6 +41,9 @@ class Memory:
 
     async def listed(self, namespace):
         return sorted(each for each in self.metrics if each.namespace == namespace)
+
+    def quotas(self):
+        return DEFAULTS
 
     async def spend(self, points):
         pass

@@ -1,0 +1,1 @@
+"""Quotas on the database of `quorate local`."""
