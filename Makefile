@@ -145,7 +145,7 @@ upgrade: $(GENERATED) ## upgrade the previous release's cluster under load; UPGR
 audit: $(GENERATED)
 	@$(BIN)/pytest -qs tests/cluster/access/test_audit.py
 
-# Use the console in a real browser; needs `chromium` on the PATH
+# Use the console in a real browser; needs `chromium` and `soffice` on the PATH
 console: $(GENERATED)
 	@$(BIN)/pytest -q tests/browser $(PYTEST_ARGS)
 

@@ -9,27 +9,29 @@ from typing import Final, NamedTuple
 
 from cli.analytics.columns import distinct_names
 from cli.base.escaping import printable
+from datamodel.files.spreadsheets import needs_apostrophe, without_thousands
 from datamodel.plurals import counted
 
 MEASURED_CHARACTERS_MAX: Final = 1 << 20
 """A table's widths come from its first rows, which wait in memory. A longer cell after them shifts its row."""
 WIDTH_MAX: Final = 80
 """No column is padded beyond this, so that one long cell does not lengthen all rows. No cell is ever cut."""
+SPREADSHEET_DIGITS_MAX: Final = 15
+"""A spreadsheet rounds longer numbers, so CSV gives them as text."""
 
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _TOKEN: Final = re.compile(r'"(?:[^"\\]+|\\.)*+"|\s+|-?(?:nan|inf(?:inity)?)', re.IGNORECASE)
 _PLAIN: Final = re.compile(r'(?!-?\.)(?:"(?:[^"\\]++|\\.)*+"|null|[^"\sniNI]++)*+')
 """A cell in which `_TOKEN` finds nothing but strings, and whose number needs no zero."""
-_FORMULA: Final = re.compile(r"\s*[=+\-@＝＋－＠]|[\t\r\n]")
-"""What can make a spreadsheet run a cell as a formula (CWE-1236)."""
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]|\r(?!\n)")
 
 
 class ResultColumn(NamedTuple):
-    """A column of a result, and whether it has floating point numbers."""
+    """A column of a result, and whether it has floating point numbers, or dates, times or intervals."""
 
     name: str
     has_floats: bool = False
+    is_time: bool = False
 
 
 class Result(NamedTuple):
@@ -96,26 +98,40 @@ def as_csv(result: Result, say: Callable[[str], None] = lambda _: None) -> Itera
     """
     changed = 0
 
-    def field(text: str) -> str:
+    def text_field(text: str, is_guarded: bool) -> str:
         nonlocal changed
-        changed += (safe := _as_text_cell(text)) != text
+        safe = "'" * is_guarded + _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+        changed += safe != text
         return _csv_field(safe)
 
+    def field(cell: str | None, column: ResultColumn) -> str:
+        if cell is None:
+            return ""
+        text = _text(cell)
+        if cell.startswith('"'):
+            is_time = column.is_time and text[:1].isdigit()
+            return text_field(text, not is_time and needs_apostrophe(text))
+        if not _NUMBER.fullmatch(text):
+            return text_field(text, text.startswith("-"))  # -Infinity would be a formula
+        if _digits(text) > SPREADSHEET_DIGITS_MAX and not column.has_floats:
+            return text_field(text, True)
+        return without_thousands(text)
+
     rows = _begun(result.rows)
-    yield ",".join(field(column.name) for column in result.columns) + "\n"
+    names = (column.name for column in result.columns)
+    yield ",".join(text_field(name, needs_apostrophe(name)) for name in names) + "\n"
     for row in rows:
-        yield ",".join("" if cell is None else field(_text(cell)) for cell in row) + "\n"
+        yield ",".join(map(field, row, result.columns)) + "\n"
     if changed:
         say(
             f"{counted(changed, 'cell')} changed to stay text in a spreadsheet; --json prints values exactly"
         )
 
 
-def _as_text_cell(text: str) -> str:
-    if _NUMBER.fullmatch(text):
-        return text
-    text = _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
-    return f"'{text}" if _FORMULA.match(text) else text
+def _digits(number: str) -> int:
+    """Count a number's digits, without the zeros that a decimal type puts around them."""
+    whole, _, fraction = number.partition(".")
+    return len(whole.lstrip("-0")) + len(fraction.rstrip("0"))
 
 
 def _csv_field(text: str) -> str:

@@ -188,7 +188,7 @@ def _literal(value: str | Path) -> str:
 
 
 def _result_column(name: str, kind: Any) -> ResultColumn:
-    return ResultColumn(name, _has_floats(kind))
+    return ResultColumn(name, _has_floats(kind), kind.id.startswith(("date", "time", "interval")))
 
 
 def _has_floats(kind: Any) -> bool:

@@ -7,11 +7,12 @@ from typing import Final
 
 from cli.base.failures import CommandFailed
 from cli.base.refusals import FAILURE_START
+from datamodel.files.spreadsheets import has_apostrophe, is_rounded
 
 _FLAG: Final = "--partition-keys-from"
 _RESULT: Final = re.compile(r'^ *\[\s*\{\s*"|\A\s*\[\s*\]\s*\Z', re.MULTILINE)
 """How the output of `quorate sql --json` begins. A file with other lines before it is refused as bad JSON."""
-_ALTERED: Final = re.compile(r"""'\s*[=+\-@].*|".*"|\s.*|.*\s""")
+_ALTERED: Final = re.compile(r'".*"|\s.*|.*\s')
 """A key that CSV or an editor may have changed."""
 
 
@@ -19,7 +20,7 @@ def read_keys(path: Path, kind: str = "S") -> list[str]:
     """Return the keys in the JSON of a query with one column, or else the lines. Raises `CommandFailed`.
 
     Where keys are of the `kind` S, a line with outer blanks or quotes is refused, since they may belong to the key
-    or not.
+    or not. So is a number that a spreadsheet has rounded.
     """
     try:
         content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
@@ -35,12 +36,21 @@ def read_keys(path: Path, kind: str = "S") -> list[str]:
     if not keys:
         # No keys would mean the whole table.
         raise CommandFailed(f"{_FLAG}: {path} has no keys")
-    if not is_result and (odd := next(filter(_ALTERED.fullmatch, keys), None)):
+    if not is_result and (doubt := next(filter(None, map(_doubt, keys)), None)):
         raise CommandFailed(
-            f"{_FLAG}: CSV or an editor may have added the quotes or blanks of {odd!r}. Give the keys as"
+            f"{_FLAG}: {doubt}. Give the keys as"
             ' `quorate sql --json` prints them: [{"key": "a"}, {"key": "b"}]'
         )
     return keys
+
+
+def _doubt(line: str) -> str:
+    """Why a line may not be the key that was meant, or ""."""
+    if _ALTERED.fullmatch(line) or has_apostrophe(line):
+        return f"CSV or an editor may have added the quotes or blanks of {line!r}"
+    if is_rounded(line):
+        return f"{line!r} looks like a long number that a spreadsheet has rounded"
+    return ""
 
 
 def _column_of(text: str) -> list[str]:

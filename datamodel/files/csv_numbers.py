@@ -10,6 +10,7 @@ from typing import Final
 
 from datamodel.errors import ValidationError
 from datamodel.files.records import shown
+from datamodel.files.spreadsheets import is_rounded
 from datamodel.items.numbers import NOT_A_NUMBER, normalise_number
 
 _GROUP_MARKS: Final = " '\u00a0\u2009\u202f\u2019"
@@ -66,11 +67,12 @@ class Numbers:
 
         Raises:
             Undecided: Only if `may_wait`. Observe later rows, and then read the number again.
-            ValidationError: It is no number, is ambiguous, has the other mark, or is out of range.
+            ValidationError: It is no number, is ambiguous or rounded, has the other mark, or is out of range.
         """
         if field.isascii() and field.isdigit():
             return normalise_number(field)
         readings = _readings(text := _plain(field))
+        refuse_rounded(text)
         if not readings:
             raise ValidationError(
                 f"{NOT_A_NUMBER}: {shown(field)}. Write it like -1234.5, or define the key with type S"
@@ -96,6 +98,14 @@ class Numbers:
 
     def _decide(self, mark: str, text: str, line: int) -> None:
         self.mark, self._witness = mark, f"{shown(text)} in line {line}"
+
+
+def refuse_rounded(field: str) -> None:
+    """Raise `ValidationError` for a key that has lost its last digits: it would name another item."""
+    if is_rounded(field):
+        raise ValidationError(
+            f"The key {shown(field)} looks like a long number that a spreadsheet has rounded. Write it in full"
+        )
 
 
 def _plain(field: str) -> str:

@@ -1,7 +1,8 @@
 """Reads CSV as DynamoDB does, and as spreadsheets write it.
 
 Keys of the table and its indexes get their defined types. All other columns are strings, exactly as written, and an
-empty field is left out. A row that cannot be taken is a fault, and the next row is read.
+empty field is left out. A key that a spreadsheet has rounded, or that has an apostrophe for one, is refused.
+A row that cannot be taken is a fault, and the next row is read.
 Names in the header lose the blanks around them. Leading columns without a name are left out if they have the
 row numbers of pandas and R.
 
@@ -14,10 +15,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from datamodel.errors import SerializationError, ValidationError
-from datamodel.files.csv_numbers import Numbers, Undecided
+from datamodel.files.csv_numbers import Numbers, Undecided, refuse_rounded
 from datamodel.files.csv_rows import DELIMITERS, Row, Rows, count_line_ends, fields_of, with_blank
 from datamodel.files.encodings import not_utf8
 from datamodel.files.records import TOO_LONG, Entry, Fault, Layout, Record, Unreadable, cut, shown
+from datamodel.files.spreadsheets import has_apostrophe
 from datamodel.items.attribute_values import AttributeValue, normalise_value
 from datamodel.items.items import normalise_item
 
@@ -205,7 +207,7 @@ class CsvParser:
             elif self._header_line:
                 names[at] = key
         self._label_count = next((at for at, name in enumerate(names) if name), 0)
-        self._typed = [(name, types[name]) for name in names if types.get(name, "S") != "S"]
+        self._typed = [(name, types[name]) for name in names if name in types]
         self._numeric_columns = [at for at, name in enumerate(names) if types.get(name) == "N"]
         counts = Counter(names)
         missing = [name for name in self._layout.key_names if name not in counts]
@@ -304,7 +306,14 @@ class CsvParser:
     ) -> None:
         field = attributes[name]["S"]
         try:
-            if field.isspace():
+            if field[0] == "'" and has_apostrophe(field):
+                raise ValidationError(
+                    f"The apostrophe of the key {shown(field)} may be there for a spreadsheet. Remove it, or "
+                    "import DynamoDB JSON if it belongs to the key"
+                )
+            if kind == "S":
+                refuse_rounded(field)
+            elif field.isspace():
                 del attributes[name]
             elif kind == "N":
                 attributes[name] = {"N": self._numbers.read(field, line, self._delimiter, may_wait)}

@@ -28,7 +28,19 @@ def test_cells_that_csv_has_changed_are_refused(tmp_path):
     (file := tmp_path / "keys").write_text("".join(as_csv(result(), said.append)), "utf-8")
     with pytest.raises(CommandFailed, match=r"'\+4915112345678"):
         read_keys(file)
-    assert said[0].startswith("3 cells changed")
+    assert said[0].startswith("4 cells changed")
+
+
+@pytest.mark.parametrize("kind", "SN")
+@pytest.mark.parametrize(
+    ("line", "cause"), [("'007", "quotes or blanks"), ("1.23456789012346E+018", "has rounded")]
+)
+def test_a_line_with_the_traces_of_a_spreadsheet_is_refused(tmp_path, kind, line, cause):
+    (file := tmp_path / "keys").write_text(f"7\n{line}\n")
+    with pytest.raises(CommandFailed, match=cause):
+        read_keys(file, kind)
+    file.write_text(json.dumps([{"pk": line}]))
+    assert read_keys(file, kind) == [line]
 
 
 @pytest.mark.parametrize(

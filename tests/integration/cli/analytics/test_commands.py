@@ -1,5 +1,6 @@
 """`quorate parquet` and `quorate sql` on exports, with the real pyarrow and DuckDB."""
 
+import csv
 import errno
 import io
 import os
@@ -11,6 +12,7 @@ import tempfile
 import tracemalloc
 from contextlib import suppress
 from decimal import Decimal
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -25,6 +27,14 @@ from tests.integration.cli.analytics.parquet import (
     items_in,
     random_items,
     require_extra,
+)
+from tests.support.spreadsheets import (
+    ENDANGERED_TEXTS,
+    ENGLISH,
+    GERMAN,
+    HARMLESS_TEXTS,
+    NUMBERS,
+    opened_and_saved,
 )
 
 SEEDS = range(int(os.environ.get("PARQUET_SEEDS", "6")))
@@ -297,10 +307,25 @@ def test_duckdb_can_fetch_no_extension(quorate):
     assert found == [dict.fromkeys(names, False) | {"is_locked": True}]
 
 
+@pytest.mark.needs("soffice")
+@pytest.mark.parametrize("language", [ENGLISH, GERMAN])
+def test_csv_is_the_same_after_a_spreadsheet_has_saved_it(
+    quorate, tmp_path, tmp_path_factory, language
+):
+    pairs = list(zip([*ENDANGERED_TEXTS, *HARMLESS_TEXTS], cycle(NUMBERS)))
+    write_export(tmp_path, [item(text, n={"N": number}) for text, number in pairs])
+    said = quorate("sql", "select pk, n from things", "--csv")
+    assert "changed to stay text in a spreadsheet" in said.err
+    saved = opened_and_saved(said.out.encode(), tmp_path_factory.mktemp("sheet"), language)
+    _, *lines = csv.reader(io.StringIO(saved.decode()))
+    found = {text.removeprefix("'"): Decimal(number.removeprefix("'")) for text, number in lines}
+    assert found == {text: Decimal(number) for text, number in pairs}
+
+
 def test_duckdbs_other_types_are_printed_whole(quorate):
     query = "select to_timestamp(0) t, interval 1 month i, 0.50::decimal(2, 2) d, to_json(0.12345678901234567891) j"
     assert quorate("sql", query, "--csv").out.splitlines()[1].split(",") == [
-        *("1970-01-01 00:00:00+00", "1 month", "0.50", "0.12345678901234567891"),
+        *("1970-01-01 00:00:00+00", "1 month", "0.50", "'0.12345678901234567891"),
     ]
 
 

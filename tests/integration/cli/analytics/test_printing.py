@@ -37,8 +37,8 @@ def test_no_name_or_text_controls_a_terminal(printer):
 
 
 def test_csv_has_no_formulas_and_tells_null_from_empty_text():
-    formulas = ["=1+1", "+1", "-1+1", "@SUM(A1)", " =1", "\t1", "＝1"]
-    kept = ["-1.5", 'a,"b"\nc', "x;=1", "a\xa0b"]
+    formulas = ["=1+1", "+1", "-1+1", "@SUM(A1)", " =1", "\t1", "＝1", "-1.5"]
+    kept = ['a,"b"\nc', "x;=1", "a\xa0b"]
     printed = shown(as_csv, ["=name"], *([text(each)] for each in formulas + kept))
     fields = [row[0] for row in csv.reader(io.StringIO(printed))]
     assert fields == [f"'{each}" for each in ("=name", *formulas)] + kept
@@ -64,3 +64,17 @@ def test_json_of_a_query_that_fails_halfway_is_not_closed():
     with pytest.raises(OSError):
         printed.extend(as_json(Result([ResultColumn("n")], rows())))
     assert "".join(printed) == '[\n{"n": 1}'
+
+
+def test_csv_guards_only_what_a_spreadsheet_would_change():
+    def printed(cell, **kind):
+        return "".join(as_csv(Result([ResultColumn("a", **kind)], iter([[cell]]))))[2:-1]
+
+    for cell in ("true", "7", "9" * 15, "0." + "9" * 15, "1.5" + "0" * 20, "[1]"):
+        assert printed(cell) == cell
+    for cell in ("9" * 16, "0." + "9" * 16, "-Infinity"):
+        assert printed(cell) == f"'{cell}"
+    assert printed("0." + "3" * 16, has_floats=True) == "0." + "3" * 16
+    assert printed(text("2027-01-05"), is_time=True) == "2027-01-05"
+    assert printed(text("2027-01-05")) == "'2027-01-05"
+    assert printed(text("-infinity"), is_time=True) == "'-infinity"

@@ -1,12 +1,14 @@
 """CSV as DynamoDB documents it, and as spreadsheets write it."""
 
 import gzip
+from decimal import Decimal
 
 import pytest
 
 from datamodel.files import csv_reader
 from datamodel.files.reading import PIECE_BYTES, ObjectReader
 from datamodel.files.records import Layout, Record
+from tests.support.spreadsheets import ENDANGERED_TEXTS, HARMLESS_TEXTS, NOT_ROUNDED, ROUNDED
 from tests.unit.datamodel.files.saved_csv import HEADERS, ONE_READING
 
 PLAIN = 'id,name,price,day\n1,Müller,"1.234,50",01.02.2024\n-2,"a ""b""\nc",,\n'
@@ -200,6 +202,31 @@ def test_numbers_with_one_meaning(text, number):
 def test_numbers_are_never_guessed(text):
     (reason,) = numbers(";", text)
     assert "write" in reason.lower()
+
+
+def in_column(name, text):
+    """The attribute that a field gives, or the reason."""
+    ((_, found),) = read(f'id,{name}\n1,"{text}"\n')
+    return found if type(found) is str else found[name]
+
+
+def test_a_key_that_a_spreadsheet_has_rounded_is_refused():
+    for text in ROUNDED:
+        assert "a spreadsheet has rounded" in in_column("rank", text)
+        assert "a spreadsheet has rounded" in in_column("text", text)
+        assert in_column("note", text) == {"S": text}
+    for text in NOT_ROUNDED:
+        assert in_column("rank", text) == {"N": f"{Decimal(text):f}"}
+        assert in_column("text", text) == {"S": text}
+
+
+def test_a_key_with_an_apostrophe_for_a_spreadsheet_is_refused():
+    assert "apostrophe" in in_column("rank", "'1234567890123456789")
+    for text in ENDANGERED_TEXTS:
+        assert "apostrophe" in in_column("text", f"'{text}")
+        assert in_column("note", f"'{text}") == {"S": f"'{text}"}
+    for text in HARMLESS_TEXTS:
+        assert in_column("text", f"'{text}") == {"S": f"'{text}"}
 
 
 def test_a_point_is_a_decimal_point_unless_something_speaks_against_it():

@@ -16,7 +16,7 @@ const TYPED_COLUMNS_MAX = 60;
 const FORMAT_HINTS = {
   dynamodb: "One item a line, as DynamoDB exports them. Keeps every type.",
   json: "Keeps every digit. Sets become lists, and binary values become base64 strings.",
-  csv: "Keeps every type. An apostrophe precedes text that a spreadsheet would run as a formula.",
+  csv: "Keeps every type. An apostrophe precedes what a spreadsheet would change, such as 007, and an import drops it.",
 };
 const ENCODINGS = [
   ["utf-8", "UTF-8 or UTF-16"],

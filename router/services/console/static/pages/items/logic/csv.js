@@ -1,48 +1,61 @@
 // Items as CSV. docs/run/watching/console-tables.md describes the format.
 //
 // A heading such as `price (N)` gives the column's type. In such a column, an apostrophe in front of a cell is no part of
-// the value: it keeps a spreadsheet from running a formula or rounding a number. Other columns are read as they are.
+// the value: it keeps a spreadsheet from changing the cell (spreadsheets.js). Under `note (S as JSON)`, each cell is a
+// JSON string. Other columns are read as they are.
 
 import { fromPlain, parseJson, toPlain, writeJson } from "./json.js";
 import { numberReader } from "./numbers.js";
+import {
+  CELL_CHARACTERS_MAX,
+  DIGITS_MAX,
+  hasApostrophe,
+  needsApostrophe,
+  needsJson,
+  refuseRounded,
+  withoutThousands,
+} from "./spreadsheets.js";
 import { InputError, TYPE_NAMES, at, attribute, contentOf, quoted, typeOf } from "./values.js";
 
 const SEPARATORS = [",", ";", "\t", "|"];
-const SPREADSHEET_DIGITS = 11; // It shows, and then saves, longer numbers as 1.23457E+11.
-const TYPED_HEADING = new RegExp(`^(.+) \\((${Object.keys(TYPE_NAMES).join("|")})\\)$`, "s");
+const AS_JSON = " as JSON";
+const TYPED_HEADING = new RegExp(`^(.+) \\((${Object.keys(TYPE_NAMES).join("|")}|[SB]${AS_JSON})\\)$`, "s");
 
-const guarded = (text) => (/^$|^['\s]|^[=+\-@＝＋－＠]/.test(text) ? `'${text}` : text);
+const guarded = (text) => (!text || needsApostrophe(text) ? `'${text}` : text);
 const unguarded = (text) => text.replace(/^'/, "");
 const inQuotes = (text) => `"${text.replaceAll('"', '""')}"`;
 
-function cellOf(value) {
+function cellOf(value, isJson) {
   const [type, content] = [typeOf(value), contentOf(value)];
-  if (type === "N") return content.replace(/\D/g, "").length > SPREADSHEET_DIGITS ? `'${content}` : content;
+  if (type === "N") return content.replace(/\D/g, "").length > DIGITS_MAX ? `'${content}` : withoutThousands(content);
   if (type === "BOOL") return String(content);
   if (type === "NULL") return "null";
-  if (type === "S" || type === "B") return inQuotes(guarded(content));
+  if (type === "S" || type === "B") return inQuotes(isJson ? JSON.stringify(content) : guarded(content));
   return inQuotes(type.length === 1 ? JSON.stringify(content) : writeJson(toPlain(value)));
 }
 
 /** Return the file's text. An attribute gets a column for each of its types; `first` names the leftmost ones. */
 export function writeCsv(items, first) {
-  const types = new Map(first.map(({ name, type }) => [name, new Set([type])]));
+  const isRead = ({ name }) => !items.length || items.some((item) => attribute(item, name));
+  const types = new Map(first.filter(isRead).map(({ name, type }) => [name, new Set([type])]));
   for (const [name, value] of items.flatMap(Object.entries)) {
     types.set(name, (types.get(name) ?? new Set()).add(typeOf(value)));
   }
-  const columns = [...types].flatMap(([name, found]) => [...found].map((type) => [name, type]));
+  const isJson = (name, type) =>
+    ["S", "B"].includes(type) && items.some((item) => needsJson(attribute(item, name)?.[type] ?? ""));
+  const columns = [...types].flatMap(([name, found]) => [...found].map((type) => [name, type, isJson(name, type)]));
   const lineOf = (item) =>
-    columns.map(([name, type]) => {
+    columns.map(([name, type, asJson]) => {
       const value = attribute(item, name);
-      return value && typeOf(value) === type ? cellOf(value) : "";
+      return value && typeOf(value) === type ? cellOf(value, asJson) : "";
     });
-  const headings = columns.map(([name, type]) => inQuotes(guarded(`${name} (${type})`)));
+  const headings = columns.map(([name, type, asJson]) => inQuotes(guarded(`${name} (${type}${asJson ? AS_JSON : ""})`)));
   // Without the byte order mark, Excel reads UTF-8 as a Windows code page.
   return `\ufeff${[headings, ...items.map(lineOf)].map((cells) => `${cells.join(",")}\r\n`).join("")}`;
 }
 
 /**
- * Yield {line, cells, isSpaced} for each row that is not empty. Throws InputError for a quote that is out of place.
+ * Yield {line, cells, areQuoted, isSpaced} for each row that is not empty. Throws InputError for a quote that is out of place.
  *
  * If a space follows every separator between the cells of the first row, it is part of the separator in all rows.
  */
@@ -50,7 +63,7 @@ function* rowsOf(text, separator, line) {
   let isSpaced;
   const end = new RegExp(`[${separator}\\n]|\\r\\n?|$`, "g");
   const opening = / *"/y;
-  let row = { line, cells: [] };
+  let row = { line, cells: [], areQuoted: [] };
   let hasSpaces = true;
   for (let place = 0; place < text.length || row.cells.length;) {
     let inside = null;
@@ -72,6 +85,7 @@ function* rowsOf(text, separator, line) {
       throw new InputError(`line ${line}: ${quoted(rest)} follows a closing quote. Write a quote inside a cell as ""`);
     }
     row.cells.push(inside ?? rest);
+    row.areQuoted.push(inside !== null);
     place = end.lastIndex;
     if (found[0] === separator) continue;
     if (row.cells.some((cell) => cell.trim())) {
@@ -79,15 +93,17 @@ function* rowsOf(text, separator, line) {
       yield { ...row, isSpaced };
     }
     hasSpaces = true;
-    row = { line: ++line, cells: [] };
+    row = { line: ++line, cells: [], areQuoted: [] };
   }
 }
 
 function columnOf(heading, keyTypes, chosenTypes) {
   const typed = TYPED_HEADING.exec(heading.trim());
-  if (typed) return { name: unguarded(typed[1]), type: typed[2], isTyped: true, isFixed: true };
-  const name = heading.trim();
-  return { name, type: keyTypes.get(name) ?? chosenTypes.get(name) ?? "S", isFixed: keyTypes.has(name) };
+  const name = typed ? unguarded(typed[1]) : heading.trim();
+  const isKey = keyTypes.has(name);
+  if (!typed) return { name, isKey, type: keyTypes.get(name) ?? chosenTypes.get(name) ?? "S", isFixed: isKey };
+  const type = typed[2].replace(AS_JSON, "");
+  return { name, isKey, type, isTyped: true, isJson: type !== typed[2], isFixed: true };
 }
 
 /** The separator is the one with which the first row names the partition key. */
@@ -121,9 +137,23 @@ function* cellsOf(rows, columns) {
   }
 }
 
-function valueOf(cell, { type, isTyped }, readNumber) {
+/** Throw InputError for a cell that shows the traces of a spreadsheet, and so is not what its author meant. */
+function checkCell(cell, isQuoted, { name, type, isKey, isTyped }) {
+  if (!isTyped && hasApostrophe(cell)) {
+    throw new InputError(
+      `the apostrophe of ${quoted(cell)} may be there for a spreadsheet. Name the column ${quoted(`${name} (${type})`)} to drop it; two then stand for one`,
+    );
+  }
+  // Exports of 1.0.0rc1 have such text in quotes, without an apostrophe. A spreadsheet quotes only numbers with a comma.
+  const isExportedText = isTyped && isQuoted && !cell.includes(",");
+  if (isKey && type === "S" && !isExportedText) refuseRounded(cell);
+}
+
+function valueOf(cell, isQuoted, column, readNumber) {
+  checkCell(cell, isQuoted, column);
+  const { type, isTyped, isJson } = column;
   const text = isTyped ? unguarded(cell) : cell;
-  if (type === "S" || type === "B") return { [type]: text };
+  if ((type === "S" || type === "B") && !isJson) return { [type]: text };
   if (type === "N") return { N: readNumber(text) };
   if (type === "BOOL" || type === "NULL") {
     const words = type === "BOOL" ? ["true", "false"] : ["null"];
@@ -131,7 +161,8 @@ function valueOf(cell, { type, isTyped }, readNumber) {
     if (!words.includes(word)) throw new InputError(`${quoted(text)} is not ${words.join(" or ")}`);
     return { [type]: word !== "false" };
   }
-  const content = at("in the cell's JSON", () => parseJson(text));
+  const doubt = cell.length >= CELL_CHARACTERS_MAX ? ", which is so long that a spreadsheet may have cut it off" : "";
+  const content = at(`in the cell's JSON${doubt}`, () => parseJson(text));
   if (type.length === 1 && isTyped) return { [type]: content };
   if (type.length === 2 && Array.isArray(content)) return { [type]: content.map((each) => each?.text ?? each) };
   const value = fromPlain(content);
@@ -180,7 +211,7 @@ export function readCsv(whole, keyTypes, { types = new Map(), decimalMark = "" }
   const allCells = hasNumbers ? cellsOf(rowsOf(text, separator, firstLine), columns) : [];
   const readNumber = numberReader(allCells, separator, decimalMark);
 
-  function itemOf(cells) {
+  function itemOf({ cells, areQuoted }) {
     if (cells.slice(0, columns.length).every((cell, place) => cell.trim() === head.cells[place].trim())) {
       throw new InputError("the headings occur again");
     }
@@ -195,14 +226,14 @@ export function readCsv(whole, keyTypes, { types = new Map(), decimalMark = "" }
       if (item.has(column.name)) throw new InputError(`${quoted(column.name)} has a value in two columns`);
       item.set(
         column.name,
-        at(quoted(column.name), () => valueOf(cell, column, readNumber)),
+        at(quoted(column.name), () => valueOf(cell, areQuoted[place], column, readNumber)),
       );
     });
     return Object.fromEntries(item);
   }
 
   function* entries() {
-    for (const { line, cells } of rows) yield [`line ${line}`, at(`line ${line}`, () => itemOf(cells))];
+    for (const row of rows) yield [`line ${row.line}`, at(`line ${row.line}`, () => itemOf(row))];
   }
   return { columns: columns.filter(({ name }) => name), entries: entries() };
 }

@@ -1,6 +1,7 @@
 // Numbers in a CSV file, which has one decimal mark. An import reads them by the same rules
 // (datamodel/files/csv_numbers.py).
 
+import { refuseRounded } from "./spreadsheets.js";
 import { InputError, quoted } from "./values.js";
 
 const NAMES = { ".": "a decimal point", ",": "a decimal comma" };
@@ -48,9 +49,7 @@ export function numberReader(cells, separator, chosenMark) {
     : findMark(cells, separator);
   return (cell) => {
     const text = plain(cell);
-    if (/^-?\d([.,]\d{1,5})?E\+(1[1-9]|[2-9]\d)$/.test(text)) {
-      throw new InputError(`${quoted(text)} looks like a long number that a spreadsheet has rounded. Write it in full`);
-    }
+    refuseRounded(text);
     const number = reading(text, mark ?? ".");
     if (number === undefined) {
       const [needed] = marksOf(text);
