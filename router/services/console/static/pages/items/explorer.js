@@ -9,27 +9,9 @@ import { CallCode, currentItem, send } from "./call.js";
 import { ItemEditor, NewItem } from "./editor.js";
 import { ItemGrid, Pager, usePages } from "./grid.js";
 import { deleteCall, readCall } from "./logic/requests.js";
-import { attempt, indexesOf, itemBytes, keyOf, keysOf, preview } from "./logic/values.js";
+import { attempt, indexesOf, keyOf, keysOf, preview } from "./logic/values.js";
+import { readPage } from "./reading.js";
 import { ExportDialog, ImportDialog } from "./transfer.js";
-
-/** A filter may leave little of what a call has read. A page then takes further calls, within these limits. */
-const PAGE_CALLS_MAX = 20;
-const PAGE_BYTES_MAX = 1024 * 1024;
-
-async function readPage({ operation, request }, start, options) {
-  const page = { items: [], read: 0, units: 0, next: start };
-  let bytes = 0;
-  for (let calls = 0; calls < PAGE_CALLS_MAX; calls++) {
-    const answer = await send({ operation, request: { ...request, ExclusiveStartKey: page.next } }, options);
-    page.items.push(...answer.Items);
-    page.read += answer.ScannedCount;
-    page.units += answer.ConsumedCapacity?.CapacityUnits ?? 0;
-    page.next = answer.LastEvaluatedKey;
-    for (const item of answer.Items) bytes += itemBytes(item);
-    if (!page.next || !request.FilterExpression || page.items.length >= request.Limit || bytes >= PAGE_BYTES_MAX) break;
-  }
-  return page;
-}
 
 const keyText = (table, item) =>
   Object.values(keyOf(table, item))

@@ -1,16 +1,21 @@
 // PartiQL: an editor that completes names, the results, and the statements of this session.
 import { dynamodb } from "../../api.js";
 import { plural } from "../../format.js";
+import { Opener } from "../../forms.js";
+import { useKept } from "../../kept.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { isPageHeld } from "../../route.js";
 import { currentSession, setSession } from "../../session.js";
 import { Card, Checkbox, Dialog, ErrorBox, Loading, Notice, Table, TextArea, useHold, useLoad } from "../../ui.js";
-import { CallCode, LongCode, send } from "./call.js";
+import { CallCode, LongCode } from "./call.js";
 import { ItemGrid, Pager, usePages } from "./grid.js";
 import { complete, identifier, isRead, tableOf } from "./logic/completion.js";
 import { writeJson } from "./logic/json.js";
+import { explain } from "./logic/mistakes.js";
 import { cut, indexesOf, keysOf } from "./logic/values.js";
 import { listTables } from "./names.js";
+import { readPage } from "./reading.js";
+import { ExportDialog } from "./transfer.js";
 
 const HISTORY_MAX = 30;
 const STATEMENT_CHARACTERS_MAX = 8192;
@@ -36,7 +41,7 @@ function useKnown(text, seen) {
   const keys = table ? table.AttributeDefinitions.map(({ AttributeName }) => AttributeName) : [];
   const indexes = table ? indexesOf(table).map(({ IndexName }) => IndexName) : [];
   const tableKeys = table ? keysOf(table).map(({ name }) => name) : [];
-  return { tables, indexes, tableKeys, attributes: [...new Set([...keys, ...seen.names(named)])] };
+  return { tables, table, indexes, tableKeys, attributes: [...new Set([...keys, ...seen.names(named)])] };
 }
 
 function Editor({ text, known, onChange, onRun }) {
@@ -93,22 +98,36 @@ function Editor({ text, known, onChange, onRun }) {
   </div>`;
 }
 
-function Results({ call: { operation, request }, tableKeys, seen }) {
+/** The results of `call`, which was made from `text`. `isCurrent` tells that the editor still shows it. */
+function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
+  const { request } = call;
   const [opened, setOpened] = useState(null);
-  const pages = usePages(async (NextToken, options) => {
-    const answer = await send({ operation, request: { ...request, NextToken } }, options);
-    const items = answer.Items ?? [];
-    seen.add(tableOf(request.Statement), items);
-    return { items, next: answer.NextToken, units: answer.ConsumedCapacity?.CapacityUnits ?? 0 };
+  const [news, setNews] = useState("");
+  const pages = usePages(async (start, options) => {
+    const page = await readPage(call, start, options);
+    seen.add(tableOf(text), page.items);
+    return page;
   });
   const { items, next, units } = pages.data ?? {};
   const first = tableKeys.filter((name) => items?.some((item) => Object.hasOwn(item, name)));
   const reads = isRead(request.Statement);
   useHold(() => !reads && pages.isLoading);
   const cost = `${units} capacity ${units === 1 ? "unit" : "units"} consumed`;
+  const { error } = pages;
+  const explained = error && {
+    code: error.code,
+    message: html`${error.message}<div>${explain(text, error, known.tables)}</div>`,
+  };
+  // A user who may not describe the table can still export what a statement returns.
+  const table = known.table || { TableName: tableOf(text), KeySchema: [] };
+  const actions = reads && items && html`<${Opener} label="Export" disabled=${!isCurrent}>
+    ${(close) => html`<${ExportDialog} table=${table} call=${call} chosen=${[]} onDone=${setNews} onClose=${close} />`}
+  <//>`;
   // No button repeats a failed statement: a write that got no answer may have happened.
-  return html`<${Card} title="Result">
-    <${ErrorBox} error=${pages.error} />
+  return html`<${Card} title="Result" actions=${actions}>
+    <${ErrorBox} error=${explained} />
+    ${news && html`<${Notice} tone="good">${news}<//>`}
+    ${actions && !isCurrent && html`<${Notice}>The statement has changed since this run. Run it to export its items.<//>`}
     ${pages.isLoading && html`<${Loading} />`}
     ${items && (reads ? html`<p class="muted"
       role="status">${plural(items.length, "item")} returned · ${cost}</p>` : html`<${Notice}
@@ -126,8 +145,8 @@ function Results({ call: { operation, request }, tableKeys, seen }) {
 }
 
 export function Statements({ tableName, seen }) {
-  const [text, setText] = useState(tableName ? `SELECT * FROM ${identifier(tableName)}` : "");
-  const [isConsistent, setConsistent] = useState(false);
+  const [text, setText] = useKept(`statement on ${tableName}`, tableName ? `SELECT * FROM ${identifier(tableName)}` : "");
+  const [isConsistent, setConsistent] = useKept("statement is consistent", false);
   const [run, setRun] = useState({ round: 0 });
   const known = useKnown(text, seen);
   const Statement = text.trim();
@@ -136,7 +155,7 @@ export function Statements({ tableName, seen }) {
   const onRun = () => {
     if (!Statement || isPageHeld()) return; // a write is on its way
     if (Statement.length <= STATEMENT_CHARACTERS_MAX) setHistory([...new Set([Statement, ...history()])]);
-    setRun({ call, tableKeys: known.tableKeys, round: run.round + 1 });
+    setRun({ call, text, tableKeys: known.tableKeys, round: run.round + 1 });
   };
   const clear = () => {
     setHistory([]);
@@ -158,7 +177,8 @@ export function Statements({ tableName, seen }) {
       </div>
       <${CallCode} of=${Statement ? { value: call } : { problem: "There is no statement yet." }} />
     <//>
-    ${run.call && html`<${Results} key=${run.round} call=${run.call} tableKeys=${run.tableKeys} seen=${seen} />`}
+    ${run.call && html`<${Results} key=${run.round} run=${run} known=${known} seen=${seen}
+      isCurrent=${JSON.stringify(call) === JSON.stringify(run.call)} />`}
     ${
       history().length > 0 &&
       html`<${Card} title="History" actions=${html`<button type="button" class="small" onClick=${clear}>Clear</button>`}>

@@ -10,6 +10,7 @@ import { withBackoff } from "./logic/backoff.js";
 import { FILE_BYTES_MAX, FORMATS, readItems } from "./logic/files.js";
 import { InputError, TYPE_NAMES, cut, itemBytes, keysOf } from "./logic/values.js";
 import { addNew, replaceAll } from "./logic/writing.js";
+import { isStatement, readFrom } from "./reading.js";
 
 const PREVIEW_ITEMS = 5;
 const TYPED_COLUMNS_MAX = 60;
@@ -38,12 +39,11 @@ const EXISTING = [
 
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
-async function readAll({ operation, request }, signal, onProgress) {
+async function readAll(call, signal, onProgress) {
   const items = [];
   let [start, size] = [undefined, 0];
   do {
-    const call = { operation, request: { ...request, Limit: undefined, ExclusiveStartKey: start } };
-    const page = await withBackoff(() => send(call, { signal }), pause);
+    const page = await withBackoff(() => readFrom(call, start, undefined, { signal }), pause);
     for (const item of page.Items) {
       size += itemBytes(item);
       items.push(item);
@@ -54,7 +54,7 @@ async function readAll({ operation, request }, signal, onProgress) {
       );
     }
     onProgress(items.length);
-    start = page.LastEvaluatedKey;
+    start = page.next;
   } while (start);
   return items;
 }
@@ -63,7 +63,7 @@ async function readAll({ operation, request }, signal, onProgress) {
 export function ExportDialog({ table, call, chosen, onDone, onClose }) {
   const form = useForm({ format: "dynamodb", scope: chosen.length ? "chosen" : "all" });
   const [read, setRead] = useState(0);
-  const scopes = [["all", `All pages of this ${call.operation.toLowerCase()}`]];
+  const scopes = [["all", `All pages of this ${isStatement(call) ? "statement" : call.operation.toLowerCase()}`]];
   if (chosen.length) scopes.push(["chosen", `${plural(chosen.length, "selected item")}`]);
   const save = async ({ signal }) => {
     const items = form.values.scope === "all" ? await readAll(call, signal, setRead) : chosen;

@@ -26,12 +26,12 @@ const TOKEN = /--.*|\/\*[^]*?(?:\*\/|$)|'(?:[^']|'')*'?|"(?:[^"]|"")*"?|[\p{L}\p
 
 export const identifier = (name) => `"${name.replaceAll('"', '""')}"`;
 
-const tokensOf = (text) =>
+export const tokensOf = (text) =>
   [...text.matchAll(TOKEN)].map(({ 0: word, index }) => ({ word, start: index, end: index + word.length }));
-const isComment = ({ word }) => /^(--|\/\*)/.test(word);
+export const isComment = ({ word }) => /^(--|\/\*)/.test(word);
 const isName = ({ word }) => /^["\p{L}_$]/u.test(word);
-const isBeforeTable = (token) => /^(from|into|update)$/i.test(token?.word ?? "");
-const nameOf = (word) => (word[0] === '"' ? word.slice(1).replace(/"$/, "").replaceAll('""', '"') : word);
+export const isBeforeTable = (token) => /^(from|into|update)$/i.test(token?.word ?? "");
+export const nameOf = (word) => (word[0] === '"' ? word.slice(1).replace(/"$/, "").replaceAll('""', '"') : word);
 
 /** Return the name of the table that a statement names, or "". */
 export function tableOf(text) {
