@@ -130,13 +130,12 @@ def add_pace(parser: argparse.ArgumentParser, parallel: int = PARALLEL) -> None:
 
 def add_transform(parser: argparse._ActionsContainer, none_means: str) -> None:
     """Add `--transform`, the path for `transforms.Transform`."""
-    selecting(
-        parser.add_argument(
-            "--transform",
-            metavar="FILE.py",
-            help=f"a Python file whose function transform(item) returns the new item, or None {none_means}",
-        )
+    action = parser.add_argument(
+        "--transform",
+        metavar="FILE.py",
+        help=f"a Python file whose function transform(item) returns the new item, or None {none_means}",
     )
+    typed_only(selecting(action))
 
 
 def add_placeholders(parser: argparse._ActionsContainer) -> None:

@@ -181,6 +181,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         drained: The token of the last drain that was completed.
         last_keys: The keys that were changed last before that drain, the newest last.
         doubts: None if the replicator's release stores none.
+        held_indexes: The indexes that the target does without for a while; see `copying/left_out.py`.
         failure: Why the last replicator stopped, if it failed.
     """
 
@@ -198,6 +199,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     drained: str = ""
     last_keys: list[Key] = []
     doubts: Doubts | None = None
+    held_indexes: dict[str, dict[str, Any]] = {}
     failure: str = ""
 
 

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
+from enum import Enum, auto
 from functools import partial
 from typing import Any, Final, TextIO
 
@@ -18,9 +19,19 @@ BATCH_ITEMS: Final = 25
 BATCH_BYTES: Final = 4 << 20
 """Size at which a batch is closed, after the item that exceeds it. A request may have 16 MB."""
 REFUSALS_SHOWN_MAX: Final = 100
+REMEDIES_MAX: Final = 6
+"""How often a request is sent again after a remedy, which may take a moment to reach every server."""
 _OF_AN_ITEM: Final = frozenset(
     ("ValidationException", "SerializationException", "ItemCollectionSizeLimitExceededException")
 )
+
+
+class Remedy(Enum):
+    """What has been done about a refused request."""
+
+    NONE = auto()
+    AGAIN = auto()  # the cause is removed
+    IS_THERE = auto()  # the table has that very item
 
 
 class _Answer(msgspec.Struct, rename="pascal"):
@@ -86,13 +97,15 @@ class Writer:
         on_refusal: Callable[[str, str], None] | None = None,
         guard: Callable[[], None] | None = None,
         on_doubt: Callable[[list[msgspec.Raw]], None] = lambda _: None,
+        remedy: Callable[[msgspec.Raw], Remedy] = lambda _: Remedy.NONE,
     ) -> None:
         """Create; `keys` are the names of the key attributes, `rate` is in items a second.
 
         Without `err` nothing is printed. `on_refusal` gets the key and the reason of a refused item, and may raise.
         `guard` is called before each attempt, and `on_doubt` gets each batch that may still arrive later, as in
-        `Endpoint.call`.
+        `Endpoint.call`. `remedy` gets a refused request first, and may raise.
         """
+        self._remedy = remedy
         self._on_refusal = on_refusal
         self._guard = guard
         self._on_doubt = on_doubt
@@ -130,7 +143,7 @@ class Writer:
                 raise
 
     def _write(self, batch: list[msgspec.Raw]) -> None:
-        pauses = self._target.pauses()
+        pauses, remedies = self._target.pauses(), 0
         while batch:
             try:
                 answer = self._target.call(
@@ -143,11 +156,19 @@ class Writer:
             except Refused as refusal:
                 if not is_of_an_item(refusal):
                     raise
-                if len(batch) == 1:
-                    self._note_refusal(batch[0], refusal.reason)
+                if len(batch) > 1:
+                    for request in batch:  # the error does not say which
+                        self._write([request])
                     return
-                for request in batch:  # the error does not say which
-                    self._write([request])
+                remedy = self._remedy(batch[0]) if remedies < REMEDIES_MAX else Remedy.NONE
+                if remedy is Remedy.AGAIN:
+                    remedies += 1
+                    pauses.wait(str(refusal))
+                    continue
+                if remedy is Remedy.IS_THERE:
+                    self._note_written(1)
+                else:
+                    self._note_refusal(batch[0], refusal.reason)
                 return
             left = [each for part in (answer.unprocessed_items or {}).values() for each in part]
             if answer.quorate_outcome_unknown:

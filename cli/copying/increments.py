@@ -1,5 +1,6 @@
 """`quorate copy --from-export` without `--follow`: applies incremental exports to one table."""
 
+import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
@@ -15,6 +16,7 @@ from cli.client.tables import describe
 from cli.client.writing import Writer
 from cli.copying.applied import FORGET, Applied, AppliedExports
 from cli.copying.comparing.reading import BATCH_KEYS, Table
+from cli.copying.left_out import HeldIndexes
 from cli.copying.projections import Shown, Suspects
 from cli.copying.tables import Wishes
 from datamodel.expressions import parse_projection
@@ -129,13 +131,25 @@ class Increments:
     ) -> bool:
         """Write the changes, and note each export at its end. Returns whether the table has taken all."""
         name, keys = table["TableName"], list(keys_of(table))
-        writer = Writer(self._target, name, keys, self._wishes.rate, err)
+
+        def say(text: str) -> None:
+            tell(err, f"{name}: {text}")
+
+        # An export does not show the source's indexes, so the flag stands for them.
+        source = table if self._wishes.rebuild_indexes else {"AttributeDefinitions": []}
+        indexes = HeldIndexes(source, self._target, name, say, lambda: True, {})
+        writer = Writer(self._target, name, keys, self._wishes.rate, err, remedy=indexes.remedy)
         if changes:
             note.write(applied)  # a missing permission shows before any item is written
-        for export, read in changes.items():
-            refused = writer.refused
-            writer.write_all(map(exports.request_of, read()), self._wishes.parallel)
-            note.write(applied := applied.after(export, writer.refused - refused))
+        try:
+            for export, read in changes.items():
+                refused = writer.refused
+                writer.write_all(map(exports.request_of, read()), self._wishes.parallel)
+                note.write(applied := applied.after(export, writer.refused - refused))
+            indexes.add_all()
+        finally:
+            for index, request in indexes.held.items():
+                say(f"may lack index {index}, which UpdateTable adds with {json.dumps(request)}")
         self.outcome |= {
             "written": writer.written,
             "refused": writer.refused,

@@ -11,7 +11,9 @@ from cli.client.flags import (
     KEYS_EPILOG,
     PARALLEL_MAX,
     add_dry_run,
+    add_placeholders,
     add_sides,
+    add_transform,
     add_write_to_follower,
 )
 from cli.copying.settings import add_ignore_late_writes, add_leave_out
@@ -99,6 +101,11 @@ def add_copy(commands: Any) -> None:
     add_consent(
         parser, "--into-existing", "write into a table that is there, over items with the same keys"
     )
+    add_consent(
+        parser,
+        "--rebuild-indexes",
+        "let a table that may be in use do without an index for a while, if that leaves out old items",
+    )
     add_write_to_follower(parser)
     for flag, text in (
         ("--on-demand", "create tables without provisioned throughput, whatever the source has"),
@@ -125,7 +132,38 @@ def add_copy(commands: Any) -> None:
             help="end with JSON, for programs; the text goes to stderr",
         )
     )
+    _add_reshaping(parser)
     _add_following(parser)
+
+
+def _add_reshaping(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("filtering and transforming")
+    add_transform(group, "to leave it out")
+    selecting(
+        group.add_argument(
+            "--filter-expression", metavar="TEXT", help="copy only the items that match"
+        )
+    )
+    add_placeholders(group)
+    for flag in group._group_actions:  # their variables belong to `quorate items`
+        typed_only(flag)
+    add_consent(
+        group,
+        "--replace",
+        "write into a table that is there, and delete all its other items; its indexes may be built again",
+    )
+
+
+def _check_reshaping(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
+    if flags.filter_expression is None and (flags.names or flags.values):
+        parser.error("the names and values of an expression need --filter-expression")
+    if flags.replace and flags.no_count:
+        parser.error("--replace finds the other items by the comparison: leave out --no-count")
+    for flag in ("--transform", "--filter-expression", "--replace"):
+        if getattr(flags, flag[2:].replace("-", "_")) not in (None, False):
+            for other in ("--follow", "--from-export", "--no-items"):
+                if getattr(flags, other[2:].replace("-", "_")):
+                    parser.error(f"{flag} does not work with {other}")
 
 
 def _add_following(parser: argparse.ArgumentParser) -> None:
@@ -203,6 +241,7 @@ def _copy(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
         parser.error("give either --plan or --forget")
     if flags.forget and not (flags.follow or flags.from_export):
         parser.error("--forget needs --follow or --from-export")
+    _check_reshaping(parser, flags)
     if flags.follow:
         _check_following(parser, flags)
     else:

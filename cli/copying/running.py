@@ -6,6 +6,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, fields
+from itertools import permutations
 from typing import TextIO
 
 from cli.base.consent import demand_consent
@@ -18,6 +19,7 @@ from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.exports import ExportStore
 from cli.client.tables import has_items, name_pairs
+from cli.client.transforms import Transform
 from cli.copying.following.options import options_of
 from cli.copying.following.running import follow, forget
 from cli.copying.increments import Increments
@@ -91,7 +93,10 @@ class _Command:
         if flags.follow:
             return self._follow(source, target, names)
         # All tables are checked before any is created.
-        copies = [TableCopy(source, target, each, wishes, err) for each in names]
+        transform = None if flags.transform is None else Transform(flags.transform)
+        copies = [TableCopy(source, target, each, wishes, err, transform) for each in names]
+        for one, other in permutations(copies, 2):
+            one.check_apart(other)
         self.outcomes = [each.outcome for each in copies]
         codes = [each.run(out, err) for each in copies]
         return 1 if 1 in codes else max(codes)

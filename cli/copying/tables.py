@@ -1,23 +1,30 @@
 """Copies one table: definition and protections, items by a parallel scan, a comparison, and the other settings."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final, TextIO
 
+import msgspec
+
 from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
 from cli.base.messages import tell
-from cli.client.definitions import Members, are_replicas, keys_of
-from cli.client.endpoints import Endpoint
+from cli.client.definitions import Members, are_replicas, index_names, keys_of
+from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
-from cli.client.scanning import Scan, segments_for
-from cli.client.tables import await_table, check_same_table, describe, has_items
+from cli.client.scanning import Page, Scan, segments_for
+from cli.client.tables import await_table, check_same_table, describe, described, has_items
+from cli.client.transforms import Transform
 from cli.client.writing import Writer, batches, put_request
 from cli.copying.comparing import comparison, results
+from cli.copying.comparing.reading import Table
+from cli.copying.left_out import HeldIndexes, additions
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Gap, Protections, flags_for
+from cli.copying.reshaping import Results
 from cli.copying.settings import Setting
+from datamodel.plurals import counted
 
 _AFTER_ITEMS: Final = (
     Setting.RECOVERY,
@@ -49,6 +56,11 @@ class Wishes:
     write_to_follower: bool = False
     leave_out: Sequence[str] = ()
     kms_key: str = ""
+    replace: bool = False
+    rebuild_indexes: bool = False
+    filter_expression: str | None = None
+    names: Members | None = None
+    values: Members | None = None
 
 
 class TableCopy:
@@ -65,41 +77,76 @@ class TableCopy:
         names: tuple[str, str],
         wishes: Wishes,
         err: TextIO,
+        transform: Transform | None = None,
     ) -> None:
         """Inspect both sides, and change nothing. `names` are the table's names at the source and at the target."""
         self._source, self._target, self._wishes = source, target, wishes
         self._old, self._new = names
+        self._transform = transform
+        self._is_reshaped = (
+            bool(transform or wishes.replace) or wishes.filter_expression is not None
+        )
         self.outcome: Members = {"table": self._new}
         table = describe(source, self._old)
         if table is None:
             raise CommandFailed(f"there is no table {self._old} at {source.url}")
         self._table = table
-        there = describe(target, self._new)
+        there = self._there = describe(target, self._new)
         self._exists = there is not None
-        if there is not None and not wishes.into_existing:
+        if there is not None and not (wishes.into_existing or wishes.replace):
             raise CommandFailed(
-                f"{self._new} exists at {target.url}: give --into-existing or {self._old}=NEW_NAME"
+                f"{self._new} exists at {target.url}: give --into-existing, --replace or {self._old}=NEW_NAME"
             )
+        left_out = self._left_out = set(wishes.leave_out)
         if there is not None and list(keys_of(there).items()) != list(keys_of(table).items()):
-            raise CommandFailed(
-                f"{self._new} at {target.url} has the keys {keys_of(there)}, not {keys_of(table)}"
-            )
+            if transform is None:
+                raise CommandFailed(
+                    f"{self._new} at {target.url} has the keys {keys_of(there)}, not {keys_of(table)}"
+                )
+            left_out.add(Setting.INDEXES)  # a table with a new key has indexes of its own
+        if wishes.replace:
+            left_out.add(Setting.DELETION_PROTECTION)  # it would refuse the next run
         if there is not None and not wishes.no_items:
             self._check_direction(there)
             confirm_write(target, there, err, is_meant=wishes.write_to_follower or wishes.dry_run)
+        if wishes.replace and (there or {}).get("DeletionProtectionEnabled"):
+            raise CommandFailed(
+                f"{self._new} at {target.url} has deletion protection, so its items are not replaced. Check"
+                " --from and --to, or switch the protection off"
+            )
+        if wishes.filter_expression is not None:
+            source.call(
+                "Scan", self._scan().request | {"Limit": 1}
+            )  # a mistake shows before any write
         self._protections = Protections(
-            source, target, names, wishes.leave_out, wishes.kms_key, moves_items=not wishes.no_items
+            source, target, names, left_out, wishes.kms_key, moves_items=not wishes.no_items
         )
         self._protections.check(GUARDS if there is None else BEFORE_FILLING)
 
-    def _check_direction(self, there: Members) -> None:
-        """Refuse a target whose writes reach the source, or that is the written side of a move."""
-        source, target = self._source, self._target
-        if is_one_table(identity_of(source.url, self._table), identity_of(target.url, there)) or (
-            source.is_aws == target.is_aws and are_replicas(self._table, there)
+    def check_apart(self, other: "TableCopy") -> None:
+        """Refuse a target that is the source of another table's copy."""
+        if (
+            self._there is not None
+            and self._is_reshaped
+            and self._reaches(self._there, other._table)
         ):
             raise CommandFailed(
-                f"{self._new} at {target.url} is the source itself, or a replica of it: the copy would"
+                f"{self._new} at {self._target.url} is the source of {other._new}, or a replica of it"
+            )
+
+    def _reaches(self, there: Members, table: Members) -> bool:
+        """Return whether writes to a described target change a described source."""
+        source, target = self._source, self._target
+        one, other = identity_of(source.url, table), identity_of(target.url, there)
+        # An emulator without ids may be reached at two addresses. That does harm only if the items change.
+        is_itself = one.is_same(other) if self._is_reshaped else is_one_table(one, other)
+        return is_itself or (source.is_aws == target.is_aws and are_replicas(table, there))
+
+    def _check_direction(self, there: Members) -> None:
+        """Refuse a target whose writes reach the source, or that is the written side of a move."""
+        if self._reaches(there, self._table):
+            raise CommandFailed(
+                f"{self._new} at {self._target.url} is the source itself, or a replica of it: the copy would"
                 " overwrite newer items"
             )
         refuse_written_side(self._target, there, self._table.get("TableArn", ""))
@@ -115,32 +162,40 @@ class TableCopy:
     def run(self, out: TextIO, err: TextIO) -> int:
         """Copy the table, print the result, and return the exit code."""
         if self._wishes.dry_run:
-            what = (
-                "the settings"
-                if self._wishes.no_items
-                else f"about {self._table.get('ItemCount', 0):,} items"
-            )
-            where = "over what is" if self._exists else "into a new table"
-            print(
-                f"{self._new}: would copy {what} of {self._old} {where} at {self._target.url}",
-                file=out,
-            )
+            self._preview(out)
             return 0
 
         def say(text: str) -> None:
             tell(err, f"{self._new}: {text}")
 
         self._prepare(say)
-        is_whole = self._wishes.no_items or self._copy_items(out, err)
+        code = 0 if self._wishes.no_items else self._fill(say, out, err)
+        is_whole = code != 1
         gaps = self._carry_the_rest(say, may_have_own_items=self._exists and not is_whole)
         if self._wishes.no_items:
             print(f"{self._new}: settings copied", file=out)
-        self.outcome |= {"is_whole": is_whole, "not_copied": list(map(str, gaps))}
+        self.outcome |= {"is_whole": code == 0, "not_copied": list(map(str, gaps))}
         for gap in gaps:
             print(f"{self._new}: not copied: {gap}; {flags_for([gap])} accepts that", file=out)
-        if not is_whole:
-            return 1
-        return EXIT_INCOMPLETE if gaps else 0
+        return code or (EXIT_INCOMPLETE if gaps else 0)
+
+    def _preview(self, out: TextIO) -> None:
+        what = f"about {self._table.get('ItemCount', 0):,} items"
+        if self._wishes.no_items:
+            what = "the settings"
+        elif self._transform or self._wishes.filter_expression is not None:
+            with closing(
+                Results(self._table, self._there or self._table, self._transform, "")
+            ) as made:
+                self._read(made.of_page, lambda _: None)
+                made.refuse_collisions()
+            what = f"{made.kept:,} of the {counted(made.kept + made.dropped, 'item')}"
+        where = "into a new table"
+        if self._exists:
+            where = "in place of all that is" if self._wishes.replace else "over what is"
+        print(
+            f"{self._new}: would copy {what} of {self._old} {where} at {self._target.url}", file=out
+        )
 
     def _prepare(self, say: Callable[[str], None]) -> None:
         """Return when the target's table is there, with all that decides who can read it."""
@@ -161,51 +216,136 @@ class TableCopy:
         reason = "it could delete items that only the target has"
         return gaps + [each._replace(obstacle=reason) for each in self._protections.gaps(held)]
 
-    def _copy_items(self, out: TextIO, err: TextIO) -> bool:
-        wishes = self._wishes
-        writer = Writer(self._target, self._new, list(keys_of(self._table)), wishes.rate, err)
-
+    def _fill(self, say: Callable[[str], None], out: TextIO, err: TextIO) -> int:
+        """Copy the items and check them, give the target its indexes, and return the exit code."""
+        wishes, target = self._wishes, self._target
         if not wishes.read_units and (units := provisioned_units(self._table, "Read")):
             print(
                 f"{self._old}: the copy may take all of its {units:,} read units; --read-units sets a limit",
                 file=err,
             )
-        limit = wishes.read_units
+        there = described(target, self._new)
+        may_rebuild = wishes.replace or wishes.rebuild_indexes
+        may_delete = may_rebuild or not self._exists or self._is_empty()
+        lacking = self._lacking_indexes(there) if may_rebuild else {}
+        indexes = HeldIndexes(self._table, target, self._new, say, lambda: may_delete, lacking)
+        keys = list(keys_of(there))
+        writer = Writer(target, self._new, keys, wishes.rate, err, remedy=indexes.remedy)
+        try:
+            code = (
+                self._reshape(there, writer, out, err)
+                if self._is_reshaped
+                else self._copy(writer, out, err)
+            )
+            indexes.add_all()
+        finally:
+            for name in indexes.held:
+                say(
+                    f"may lack index {name}; another copy with --rebuild-indexes or --replace adds it"
+                )
+        return code
+
+    def _is_empty(self) -> bool:
+        with suppress(Refused):  # the caller may be allowed only to write
+            return not has_items(self._target, self._new)
+        return False
+
+    def _lacking_indexes(self, there: Members) -> dict[str, Members]:
+        if Setting.INDEXES in self._left_out:
+            return {}
+        wanted = additions(self._table, is_on_demand=not provisioned_units(there, "Write"))
+        return {name: each for name, each in wanted.items() if name not in index_names(there)}
+
+    def _scan(self) -> Scan:
+        wishes, limit = self._wishes, self._wishes.read_units
         segments = segments_for(limit, wishes.parallel) if limit else wishes.parallel
-        request = {"TableName": self._old, "ConsistentRead": True}
-        scan = Scan(self._source, request, Pace(self._source, units=limit), segments, segments)
+        request: Members = {"TableName": self._old, "ConsistentRead": True}
+        selection = {
+            "FilterExpression": wishes.filter_expression,
+            "ExpressionAttributeNames": wishes.names,
+            "ExpressionAttributeValues": wishes.values,
+        }
+        request |= {name: value for name, value in selection.items() if value is not None}
+        return Scan(self._source, request, Pace(self._source, units=limit), segments, segments)
+
+    def _read(
+        self,
+        items_of: Callable[[Page], Iterable[bytes]],
+        write: Callable[[list[msgspec.Raw]], None],
+    ) -> None:
+        scan = self._scan()
 
         def copy_segment(segment: int) -> None:
             for page in scan.pages(segment):
-                for batch in batches(put_request(bytes(item)) for item in page.items):
-                    writer.write(batch)
+                for batch in batches(map(put_request, items_of(page))):
+                    write(batch)
 
-        with closing(writer):
-            scan.for_each_segment(copy_segment)
+        scan.for_each_segment(copy_segment)
         check_same_table(self._source, self._table)
-        text = f"{self._new}: {writer.written} items copied"
-        text += f", {writer.refused} REFUSED" if writer.refused else ""
+
+    def _write(self, items_of: Callable[[Page], Iterable[bytes]], writer: Writer) -> str:
+        """Write all items, and return the start of the line that tells the result."""
+        with closing(writer):
+            self._read(items_of, writer.write)
         self.outcome |= {"written": writer.written, "refused": writer.refused}
-        if wishes.no_count:
+        refused = f", {writer.refused} REFUSED" if writer.refused else ""
+        return f"{self._new}: {writer.written} items copied{refused}"
+
+    def _copy(self, writer: Writer, out: TextIO, err: TextIO) -> int:
+        text = self._write(lambda page: map(bytes, page.items), writer)
+        if self._wishes.no_count:
             print(text, file=out, flush=True)
-            return not writer.refused
-        result = self._compare()
-        self.outcome["different"] = result.different
-        is_equal = result.verdict is results.Verdict.EQUAL
-        print(
-            f"{text}; both tables have the same items" if is_equal else text, file=out, flush=True
-        )
-        if not is_equal:
-            print(*results.lines(result), sep="\n", file=out, flush=True)
+            return int(writer.refused > 0)
+        result = self._compare(may_be_equal=not writer.refused)
+        if not self._report(result, text, "both tables have the same items", out):
             if not writer.refused:
                 tell(
                     err,
                     f"{self._new} differs from {self._old}: a table was written meanwhile, or the target has items"
                     " of its own. Stop the writers, and run `quorate compare --repair`",
                 )
-        return is_equal and not writer.refused
+            return 1
+        return int(writer.refused > 0)
 
-    def _compare(self) -> results.Result:
+    def _reshape(self, there: Members, writer: Writer, out: TextIO, err: TextIO) -> int:
+        wishes, target = self._wishes, self._target
+        expiry = "" if wishes.no_count else comparison.expiry_attribute_if_told(target, self._new)
+        with closing(Results(self._table, there, self._transform, expiry)) as made:
+            text = self._write(made.of_page, writer)
+            text += f", {made.dropped} left out" if made.dropped else ""
+            self.outcome["left_out"] = made.dropped
+            made.refuse_collisions()
+            if wishes.no_count:
+                print(text, file=out, flush=True)
+                return int(writer.refused > 0)
+            deleter = Writer(target, self._new, list(keys_of(there)), wishes.rate, None)
+            check_same_table(target, there)
+            table = Table(target, self._new)
+            result, deleted = made.compare(
+                table, wishes.parallel, deleter if wishes.replace else None
+            )
+            check_same_table(target, there)
+            self.outcome["deleted"] = deleted
+            text += f", {deleted} others deleted" if deleted else ""
+            if not self._report(result, text, "the table has exactly these", out) or writer.refused:
+                return 1
+            is_unchanged = made.is_source_unchanged(self._scan())
+        check_same_table(self._source, self._table)
+        if not is_unchanged:
+            tell(
+                err, f"{self._old} was written meanwhile, so {self._new} lacks some of those writes"
+            )
+        return 0 if is_unchanged else EXIT_INCOMPLETE
+
+    def _report(self, result: results.Result, text: str, proof: str, out: TextIO) -> bool:
+        """Print the result, and return whether nothing differs."""
+        self.outcome["different"] = result.different
+        is_equal = result.verdict is results.Verdict.EQUAL
+        lines = [f"{text}; {proof}"] if is_equal else [text, *results.lines(result)]
+        print(*lines, sep="\n", file=out, flush=True)
+        return is_equal
+
+    def _compare(self, *, may_be_equal: bool) -> results.Result:
         """Compare all items. A scan is no snapshot, so only this shows that no write was missed."""
         options = comparison.Options(
             parallel=self._wishes.parallel,
@@ -213,5 +353,13 @@ class TableCopy:
             lag_s=0,
             gets_time_to_live=Setting.TIME_TO_LIVE not in self._wishes.leave_out,
         )
-        names = self._old, self._new
-        return comparison.Comparison(self._source, self._target, names, options).of_tables()
+        both = comparison.Comparison(self._source, self._target, (self._old, self._new), options)
+        # One Quorate returns an item as another has sent it. Elsewhere the cheaper proof would only waste a scan.
+        if (
+            may_be_equal
+            and self._source.hello()
+            and self._target.hello()
+            and both.are_spelled_alike()
+        ):
+            return both.result
+        return both.of_tables()

@@ -45,6 +45,7 @@ RUN_BY_OTHERS = {
     "docs/run/python-client.md": "tests/cluster/api/test_readme.py",
     "docs/run/quotas.md": "tests/local/quotas/test_manual.py",
     "docs/run/recovery.md": "tests/damage/test_manual.py",
+    "docs/run/refresh-staging.md": "tests/local/moving/test_staging.py",
     "docs/run/rewinding.md": "tests/cluster/backups/test_rewind_command.py",
     "docs/run/stretch-cluster.md": "tests/cluster/strong_tables/test_up.py",
     "docs/run/strong-tables.md": "tests/local/strong_tables/test_manual.py",

@@ -6,6 +6,7 @@ maps. Strings count code point by code point, and lists in their order, as they 
 """
 
 import hashlib
+import re
 from binascii import a2b_base64, b2a_base64
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
@@ -18,6 +19,10 @@ from datamodel.items.items import Item
 from datamodel.items.numbers import normalise_number
 
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
+_find_other_spelling: Final = re.compile(
+    rb'\{"(?:[SNB]S"|B"|N":(?!"(?:0|-?[1-9][0-9]*|-?(?:0|[1-9][0-9]*)\.[0-9]*[1-9])"))'
+).search
+"""Finds, in what `_encode` has written, each value that may not be canonical: a set, a binary or an odd number."""
 
 
 class NoItem(Exception):
@@ -77,6 +82,14 @@ def key_of(item: Item, names: Sequence[str]) -> bytes:
 def digest_of(item: Item) -> bytes:
     """Return the SHA-256 of a canonical item."""
     return hashlib.sha256(_encode(item)).digest()
+
+
+def quick_digest(item: Item) -> tuple[Item, bytes]:
+    """Return `canonical_item` and its digest. An item that is canonical is not walked. Raises `NoItem`."""
+    text = _encode(item)
+    if _find_other_spelling(text):
+        text = _encode(item := canonical_item(item))
+    return item, hashlib.sha256(text).digest()
 
 
 def differing_paths(one: Item, other: Item, prefix: str = "") -> Iterator[str]:

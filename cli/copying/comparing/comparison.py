@@ -25,8 +25,8 @@ from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import in_parallel
 from cli.client.tables import check_same_table, time_to_live
 from cli.copying.comparing import sampling
-from cli.copying.comparing.canonical import differing_paths, digest_of
-from cli.copying.comparing.digests import UNKNOWN, Digests, Side
+from cli.copying.comparing.canonical import differing_paths
+from cli.copying.comparing.digests import UNKNOWN, Digests, Side, Sum
 from cli.copying.comparing.lags import DEFAULT_LAG_S, FixedLag, Lag, ReplicatorsLag
 from cli.copying.comparing.reading import Table
 from cli.copying.comparing.repairing import repair
@@ -40,7 +40,6 @@ from cli.copying.comparing.results import (
     Result,
 )
 from cli.copying.comparing.suspects import Examiner
-from datamodel.items.items import Item
 from datamodel.plurals import counted
 
 GROUP_BYTES: Final = 16 << 20
@@ -116,8 +115,8 @@ class Comparison:
             self._replicators.check_repair()
         self._lag = self._chosen_lag()
         self._expiries = options.expiries or (
-            _expiry_attribute(self._source),
-            _expiry_attribute(self._target),
+            expiry_attribute_if_told(source, names[0]),
+            expiry_attribute_if_told(target, names[1]),
         )
         self._may_write = self._may_delete = False
         source_expiry, target_expiry = self._expiries
@@ -136,11 +135,24 @@ class Comparison:
                 for page in self._tables[side].scan(segment, parallel, parallel):
                     self._add(digests, side, page)
 
-            tasks = [(side, segment) for segment in range(parallel) for side in Side]
-            in_parallel(scan, tasks, len(tasks), self._endpoints)
-            for table in self._tables:
-                check_same_table(table.endpoint, table.description)
+            self._scan_both(scan)
             return self._conclude(digests)
+
+    def are_spelled_alike(self) -> bool:
+        """Return whether a scan of each table returns the same items, byte for byte. No item is decoded.
+
+        True proves what the verdict "equal" does. False proves nothing, and leaves the work to `of_tables`.
+        """
+        parallel = self._options.parallel
+        sums = (first := Sum()), first.fresh()
+
+        def scan(task: tuple[Side, int]) -> None:
+            side, segment = task
+            for page in self._tables[side].texts(segment, parallel, parallel):
+                sums[side].add(page)
+
+        self._scan_both(scan)
+        return sums[Side.SOURCE].value == sums[Side.TARGET].value
 
     def of_sample(self, items: int) -> Result:
         """Compare about `items` items of the source with the target, and as many of the target with the source."""
@@ -170,6 +182,12 @@ class Comparison:
             digests.add((Side.SOURCE, self._source.key_of(key), UNKNOWN) for key in keys)
             return self._conclude(digests)
 
+    def _scan_both(self, scan: Callable[[tuple[Side, int]], None]) -> None:
+        tasks = [(side, segment) for segment in range(self._options.parallel) for side in Side]
+        in_parallel(scan, tasks, len(tasks), self._endpoints)
+        for table in self._tables:
+            check_same_table(table.endpoint, table.description)
+
     def _check_tables(self) -> None:
         source, target = self._tables
         if list(source.keys.items()) != list(target.keys.items()):
@@ -196,8 +214,8 @@ class Comparison:
             )
         return closing(Digests())
 
-    def _add(self, digests: Digests, side: Side, page: Iterable[tuple[bytes, Item]]) -> None:
-        entries = [(side, key, digest_of(item)) for key, item in page]
+    def _add(self, digests: Digests, side: Side, page: Iterable[tuple[bytes, bytes]]) -> None:
+        entries = [(side, key, digest) for key, digest in page]
         digests.add(entries)
         with self._lock:
             self._scanned[side] += len(entries)
@@ -301,9 +319,9 @@ def _groups(keys: Iterable[bytes]) -> Iterator[list[bytes]]:
         yield group
 
 
-def _expiry_attribute(table: Table) -> str:
+def expiry_attribute_if_told(endpoint: Endpoint, name: str) -> str:
     """Return the attribute of a table's time to live; empty if that is off, or the endpoint does not tell."""
     try:
-        return str(time_to_live(table.endpoint, table.name).get("AttributeName", ""))
+        return str(time_to_live(endpoint, name).get("AttributeName", ""))
     except Refused:
         return ""  # then no item is excused as expired, which errs on the safe side

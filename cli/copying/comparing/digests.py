@@ -11,6 +11,7 @@ are encrypted under a key that exists only in this process's memory.
 """
 
 import hashlib
+import secrets
 import struct
 import tempfile
 import threading
@@ -19,6 +20,7 @@ from contextlib import closing, suppress
 from enum import IntEnum
 from typing import IO, Final, NamedTuple, TypeAlias
 
+import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -64,6 +66,30 @@ class Pair(NamedTuple):
     def is_equal(self) -> bool:
         """Whether both sides are known to have had the same item."""
         return bool(self.source) and self.source == self.target
+
+
+class Sum:
+    """A digest of texts that come in any order: the sum of their salted SHA-256. Threads can share it.
+
+    It tells only whether all texts are the same, and for that it needs neither keys nor a file. The salt is secret,
+    so nobody can write items whose digests add up to those of others.
+    """
+
+    def __init__(self, salt: bytes = b"") -> None:
+        self.value = 0
+        self._salt = salt or secrets.token_bytes(16)
+        self._lock = threading.Lock()
+
+    def fresh(self) -> "Sum":
+        """Return an empty sum whose `value` can be compared with this one's."""
+        return Sum(self._salt)
+
+    def add(self, texts: Iterable[bytes | msgspec.Raw]) -> None:
+        """Take texts."""
+        salt, sha256 = self._salt, hashlib.sha256
+        part = sum(int.from_bytes(sha256(salt + each).digest()) for each in texts)
+        with self._lock:
+            self.value += part
 
 
 class Digests:
@@ -117,6 +143,7 @@ class Digests:
         try:
             if self._file is None:
                 self._file = tempfile.TemporaryFile(prefix="quorate-compare-")  # noqa: SIM115 - see close()
+            self._file.seek(offset)  # `pairs` may have been read meanwhile
             self._file.write(block)
             self._file.flush()
         except OSError as error:

@@ -1,7 +1,7 @@
 """Reads one of the two tables, strongly and at a set pace: all of it, a sample, or the items with given keys."""
 
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -11,11 +11,13 @@ from cli.client.endpoints import Endpoint
 from cli.client.pacing import SAVED_UNITS, Pace, default_units, read_units_of
 from cli.client.scanning import Scan
 from cli.client.tables import describe
-from cli.copying.comparing.canonical import NoItem, canonical_item, key_of
+from cli.copying.comparing.canonical import NoItem, canonical_item, key_of, quick_digest
 from datamodel.items.items import Item
 
 BATCH_KEYS: Final = 100
 """The most that BatchGetItem takes."""
+_decode_item: Final = msgspec.json.Decoder(dict[str, dict[str, Any]]).decode
+_NO_ITEM: Final = (NoItem, msgspec.MsgspecError, UnicodeError, RecursionError)
 
 
 class _Unprocessed(msgspec.Struct, rename="pascal"):
@@ -63,12 +65,19 @@ class Table:
 
     def scan(
         self, segment: int, segments: int, threads: int, items_max: int | None = None
-    ) -> Iterator[Iterator[tuple[bytes, Item]]]:
+    ) -> Iterator[Iterator[tuple[bytes, bytes]]]:
+        """Yield the keys and digests of each page that `texts` yields."""
+        for page in self.texts(segment, segments, threads, items_max):
+            yield map(self._digested, page)
+
+    def texts(
+        self, segment: int, segments: int, threads: int, items_max: int | None = None
+    ) -> Iterator[list[msgspec.Raw]]:
         """Yield the pages of one segment, or its first `items_max` items. `threads` scan at the same time."""
         request = {"TableName": self.name, "ConsistentRead": True}
         scan = Scan(self.endpoint, request, self.pace, segments, threads)
         for page in scan.pages(segment, items_max=items_max):
-            yield map(self._keyed, page.items)
+            yield page.items
 
     def get(self, keys: Sequence[bytes]) -> Iterator[tuple[bytes, Item, int]]:
         """Yield key, item and read units for each of up to `BATCH_KEYS` distinct keys that has an item."""
@@ -102,7 +111,17 @@ class Table:
         try:
             item = canonical_item(msgspec.json.decode(text))
             return key_of(item, self._key_names), item
-        except (NoItem, msgspec.MsgspecError, UnicodeError, RecursionError):
-            raise CommandFailed(
-                f"{self.name} at {self.endpoint.url} has an item that is not in DynamoDB's JSON, or lacks its key"
-            ) from None
+        except _NO_ITEM:
+            raise self._no_item() from None
+
+    def _digested(self, text: msgspec.Raw) -> tuple[bytes, bytes]:
+        try:
+            item, digest = quick_digest(_decode_item(text))
+            return key_of(item, self._key_names), digest
+        except _NO_ITEM:
+            raise self._no_item() from None
+
+    def _no_item(self) -> CommandFailed:
+        return CommandFailed(
+            f"{self.name} at {self.endpoint.url} has an item that is not in DynamoDB's JSON, or lacks its key"
+        )

@@ -9,7 +9,7 @@ import msgspec
 from cli.client.endpoints import Endpoint
 from cli.client.pacing import READ_UNIT_BYTES, Pace
 from cli.client.replicator_state import Doubts, Key
-from cli.client.writing import Writer, batches, delete_request, key_of_request, put_request
+from cli.client.writing import Remedy, Writer, batches, delete_request, key_of_request, put_request
 from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
 from cli.copying.following.failures import ItemRefused
 from cli.copying.following.lease import Lease
@@ -49,10 +49,12 @@ class Applier:
         options: Options,
         doubts: Doubts,
         on_write: Callable[[list[msgspec.Raw]], None] = lambda _: None,
+        remedy: Callable[[msgspec.Raw], Remedy] = lambda _: Remedy.NONE,
     ) -> None:
         """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes.
 
         `on_write` gets each batch before it is sent, and again after each attempt that may have taken effect.
+        `remedy` is that of `Writer`.
         """
         self._on_write = on_write
         self._source, self._old, self._new = source, *names
@@ -68,6 +70,7 @@ class Applier:
             self._refuse,
             lease.guard,
             self._note_doubt,
+            remedy,
         )
         self._read_pace = Pace(source, units=options.read_units)
         self._pool = ThreadPoolExecutor(options.parallel)

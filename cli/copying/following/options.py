@@ -56,6 +56,7 @@ class Options:
         rate: The most items written in a second.
         read_units: The most read units taken from the source's table in a second. None: see `plans.scan_pace`.
         into_existing: Whether the target may have items of its own.
+        rebuild_indexes: Whether a target that may be in use can do without an index for a while.
         on_demand: Whether a new target table is on demand, whatever the source is.
         leave_out: The settings of the source that the target can do without.
         kms_key: The target's key, instead of the source's.
@@ -74,6 +75,7 @@ class Options:
     rate: int | None = None
     read_units: int | None = None
     into_existing: bool = False
+    rebuild_indexes: bool = False
     on_demand: bool = False
     leave_out: tuple[str, ...] = ()
     kms_key: str = ""
@@ -98,6 +100,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         rate=flags.rate,
         read_units=flags.read_units,
         into_existing=flags.into_existing,
+        rebuild_indexes=flags.rebuild_indexes,
         on_demand=flags.on_demand,
         leave_out=tuple(flags.leave_out),
         kms_key=flags.kms_key,

@@ -8,6 +8,8 @@ The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
 - What is stored is never ahead of what the target has acknowledged.
 - Items are written only under the lease.
 - The state names the target only once that has the source's key, tags and policy.
+- An index of the target is deleted only once the state says how to add it again. Until it is built, the replicator
+  is not ready, and confirms no drain.
 
 The thread that calls `run` loads and follows. A second one stores the state and reads the switch's requests, and a
 third checks that tables and stream are still the same. A `Watch` has a fourth. The first failure of any of them
@@ -52,6 +54,7 @@ from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
 from cli.copying.following.unanswered import inherited
+from cli.copying.left_out import HeldIndexes
 from cli.copying.protections import GUARDS
 from cli.copying.settings import Setting
 from datamodel.formatting import iso_time
@@ -122,6 +125,8 @@ class Replicator:
         self._load: ScanLoad | ExportLoad | None = None
         self._reader: StreamReader | None = None
         self._applier: Applier | None = None
+        self._indexes: HeldIndexes | None = None
+        self._indexes_seen_at = -math.inf
         self._last_keys: deque[Key] = deque(maxlen=LAST_KEYS_MAX)
         self._failures: list[BaseException] = []
         self._is_finished = threading.Event()
@@ -182,6 +187,7 @@ class Replicator:
             and reader is not None
             and progress.current_at >= state.loaded_at
             and lag_s <= self._intervals.ready_lag_s
+            and not (self._indexes and self._indexes.held)
             and not self._stop.is_set()
         )
         return replace(progress, lag_s=lag_s, is_ready=is_ready)
@@ -237,6 +243,15 @@ class Replicator:
         table = self._inspector.check_same(self._current)
         if self._current.target is None:
             self._create_target(table)
+        indexes = self._indexes = HeldIndexes(
+            table,
+            self._target,
+            self._name,
+            self._say,
+            self._may_delete_index,
+            self._current.held_indexes,
+            self._await_held,
+        )
         applier = self._applier = Applier(
             self._source,
             self._target,
@@ -246,12 +261,13 @@ class Replicator:
             self._options,
             self._current.doubts or Doubts(),
             self._watch.note if self._watch else lambda _: None,
+            indexes.remedy,
         )
         with closing(applier):
             try:
                 if self._current.progress.phase is Phase.LOADING:
                     self._run_load(table, applier)
-                self._follow(applier)
+                self._follow(applier, indexes)
             except BaseException as error:
                 self._fail(error)  # before `close`, which waits for calls that only `stop` may end
                 raise
@@ -268,6 +284,31 @@ class Replicator:
         if is_filled:
             for gap in protections.gaps((Setting.INDEXES, Setting.REPLICAS)):
                 self._say(f"the switch will need {gap}")
+
+    def _has_passed_load(self) -> bool:
+        progress = self.progress()
+        return progress.phase is Phase.FOLLOWING and progress.current_at >= self._current.loaded_at
+
+    def _may_delete_index(self) -> bool:
+        options = self._options
+        is_unused = not (
+            options.into_existing or options.since is not None or self._has_passed_load()
+        )
+        return is_unused or options.rebuild_indexes
+
+    def _await_held(self, index: str) -> None:
+        self._wake.set()
+        while self._row is None or index not in self._row.state.held_indexes:
+            self._pause(self._intervals.look_s / 10)
+        self._lease.guard()
+
+    def _add_index(self, indexes: HeldIndexes) -> None:
+        """Go on with adding the held indexes. Not before the replay has ended, which may bring old items too."""
+        now = self._timing.monotonic_s()
+        if now - self._indexes_seen_at >= self._intervals.look_s and self._has_passed_load():
+            self._indexes_seen_at = now
+            self._lease.guard()
+            indexes.add_next()
 
     def _run_load(self, table: Members, applier: Applier) -> None:
         state, options = self._current, self._options
@@ -288,7 +329,7 @@ class Replicator:
         self._change(progress=progress, loaded_at=self._timing.now_s(), segments=[], exports=None)
         self._say(f"has loaded {loaded:,} items, and follows the stream")
 
-    def _follow(self, applier: Applier) -> None:
+    def _follow(self, applier: Applier, indexes: HeldIndexes) -> None:
         state, token = self._current, self._current.drained
         reader = StreamReader(
             self._source,
@@ -320,7 +361,9 @@ class Replicator:
                         unanswered.note_drained()
                     self._copy_unanswered(applier, settled := unanswered.settled())
                     unanswered.forget(settled)
-                    if token != self._current.drained and reader.is_drained:
+                    if indexes.held:
+                        self._add_index(indexes)
+                    elif token != self._current.drained and reader.is_drained:
                         self._copy_unanswered(applier, unanswered.keys())
                         self._inspector.check_same(self._current)
                         self._change(drained=token, last_keys=self._newest_keys())
@@ -394,6 +437,8 @@ class Replicator:
         else:
             shards = reader.positions() if reader else state.shards
             state = replace(state, progress=progress, shards=shards)
+        if self._indexes is not None:
+            state = replace(state, held_indexes=self._indexes.held)
         # Read after the positions, so that no write before them is missing.
         return replace(state, doubts=self._applier.unanswered.doubts()) if self._applier else state
 

@@ -12,6 +12,7 @@ from cli.copying.comparing.canonical import (
     differing_paths,
     digest_of,
     key_of,
+    quick_digest,
 )
 
 SCALARS = ("S", "N", "B")
@@ -19,7 +20,9 @@ EXACT = Context(prec=200)
 
 
 def digest(item):
-    return digest_of(canonical_item(item))
+    canonical = canonical_item(item)
+    assert quick_digest(item) == (canonical, digest_of(canonical))
+    return digest_of(canonical)
 
 
 def scalar(random, kind):
