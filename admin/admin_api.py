@@ -161,7 +161,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
             return await self._status(CatalogView(), {}, request.table_name, {})
         reports, backfills = await asyncio.gather(
             fetch_statuses(self._nodes, view.current_nodes(), afresh=True),
-            fetch_backfills(self._client, view, request.table_name),
+            fetch_backfills(self._client, view, request.table_name, with_ended=True),
         )
         status = await self._status(view, reports, request.table_name, backfills)
         status.store_trouble = noted_store(view).trouble
@@ -462,7 +462,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
     ) -> admin_pb2.RotateMasterKeyResponse:
         """Begin to rotate the master key."""
         assert self.access is not None
-        return await self.access.rotate(request.ends_sessions, context)
+        return await self.access.rotate(request, context)
 
     async def DescribeEncryption(  # noqa: N802
         self, request: admin_pb2.DescribeEncryptionRequest, context: Any

@@ -357,7 +357,7 @@ class Admin:
             options.account_id,
             platform.wall_clock,
             platform.open_region_channel,
-            AccessService(self.access, self.gate),
+            AccessService(self.access, self.gate, self.encryption.accountant.use_by_others),
             options.audit.table(self.catalog, self._client),
             options.failure_domain,
             admin_context=context,

@@ -42,7 +42,7 @@ def run_at(
         if flags.action == "mode":
             state = _set_mode(admin, cluster, flags.mode)
         elif flags.action == "rotate-master-key":
-            state = _rotate(admin, flags.end_sessions, flags.timeout, err)
+            state = _rotate(admin, flags.end_sessions, flags.to_key, flags.timeout, err)
         else:
             state = _fetch(admin)
         keys = [] if flags.json or flags.action == "mode" else _other_master_keys(admin, state)
@@ -119,9 +119,9 @@ def _set_mode(admin: AdminTarget, cluster: ClusterFile | None, mode: str) -> adm
 
 
 def _rotate(
-    admin: AdminTarget, ends_sessions: bool, timeout_s: float, err: TextIO
+    admin: AdminTarget, ends_sessions: bool, key_id: str, timeout_s: float, err: TextIO
 ) -> admin_pb2.AccessState:
-    request = admin_pb2.RotateMasterKeyRequest(ends_sessions=ends_sessions)
+    request = admin_pb2.RotateMasterKeyRequest(ends_sessions=ends_sessions, key_id=key_id)
     answer = ask_admin(admin, lambda stub: stub.RotateMasterKey(request, timeout=TIMEOUT_S))
     if ends_sessions and not answer.has_begun:
         print(

@@ -23,9 +23,11 @@ from cli.local.cluster_file import ClusterFileError, read_cluster_file
 from runtime import durable
 from runtime.process.key_files import (
     BadKey,
+    add_read_only_keys,
     append_master_key,
     new_access_key,
     new_master_key,
+    read_master_keys,
 )
 from runtime.process.privacy import keep_from_git
 from runtime.settings.flags import FlagParser, seconds, typed_only, whole_seconds
@@ -69,8 +71,28 @@ def add_auth(commands: Any) -> None:
         nargs="?",
         help="append the key to this file, instead of printing it",
     )
+    other = add(
+        "add-master-key", "add another cluster's master keys, to read its backups", _add_master_key
+    )
+    typed_only(
+        other.add_argument(
+            "--read-only",
+            action="store_true",
+            required=True,
+            help="never encrypt under them; this is required",
+        )
+    )
+    other.add_argument("file", metavar="FILE", type=Path, help="this cluster's file of master keys")
+    other.add_argument("source", metavar="OTHER_FILE", type=Path, help="the other cluster's")
     rotate = add("rotate-master-key", "change to the last key of the admin's master key file")
     changes_cluster(rotate)
+    add_consent(
+        rotate,
+        "--to-key",
+        "the id of that key: change to it even if another cluster uses it",
+        metavar="ID",
+        default="",
+    )
     rotate.add_argument(
         "--end-sessions",
         action="store_true",
@@ -232,6 +254,16 @@ def _new_master_key(flags: argparse.Namespace) -> int:
     else:
         append_master_key(flags.file, key)
         print(f"quorate: added a master key to {flags.file}")
+    return 0
+
+
+def _add_master_key(flags: argparse.Namespace) -> int:
+    from runtime.process.access import master_key_of  # imports gRPC, which is slow
+
+    keys = read_master_keys(flags.source)
+    add_read_only_keys(flags.file, keys)
+    for key_id in dict.fromkeys(master_key_of(key).key_id for key in keys):
+        print(f"quorate: {flags.file} has the read-only master key {key_id}")
     return 0
 
 

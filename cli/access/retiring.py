@@ -17,18 +17,20 @@ from cli.local.cluster_file import NoCluster
 from cli.local.held_nodes import held_nodes
 from cli.operating.partitions import Failed
 from runtime import system
-from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.needs import Kind
-from runtime.process.key_files import check_retirement, retire_master_key
+from runtime.process.access import master_key_of
+from runtime.process.key_files import check_retirement, read_master_keys, retire_master_key
 
 
 def remove_master_key(flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Do what the flags say, and return the exit code. Raises what `cli.main` reports."""
     ids = check_retirement(flags.file, flags.key_id, _id_of)
     admin = _admin_of(flags)
+    keys = map(master_key_of, read_master_keys(flags.file))
+    is_read_only = all(each.is_read_only for each in keys if each.key_id == flags.key_id)
     if admin is not None:
-        _demand_proof(admin, ids, flags, err)
-    elif _may_have_nodes(flags.file.resolve().parent):
+        _demand_proof(admin, ids, flags, err, is_read_only=is_read_only)
+    elif not is_read_only and _may_have_nodes(flags.file.resolve().parent):
         demand_consent(
             f"{flags.file} lies beside data that may need the key, and `quorate local` cannot be asked",
             "--without-proof",
@@ -52,7 +54,7 @@ def _may_have_nodes(folder: Path) -> bool:
 
 
 def _id_of(key: str) -> str:
-    return MasterKey.from_text(key).key_id
+    return master_key_of(key).key_id
 
 
 def _admin_of(flags: argparse.Namespace) -> AdminTarget | None:
@@ -84,7 +86,12 @@ def _holds_data(data_dir: Path) -> bool:
 
 
 def _demand_proof(
-    admin: AdminTarget, ids: list[str], flags: argparse.Namespace, err: TextIO
+    admin: AdminTarget,
+    ids: list[str],
+    flags: argparse.Namespace,
+    err: TextIO,
+    *,
+    is_read_only: bool,
 ) -> None:
     """Raise `CommandFailed` unless the cluster has one of the file's `ids`, and can do without the key."""
     try:
@@ -100,8 +107,11 @@ def _demand_proof(
     account = accounts.get(flags.key_id)
     if account is None or account.can_be_removed:
         return
-    print(*describe_keys([account]), sep="\n", file=err)
     kinds = {each.kind for each in account.needs}
+    # Such a key is another cluster's to keep. This one needs it only if it was marked after a rotation to it.
+    if is_read_only and kinds <= {Kind.OTHER_CLUSTER, Kind.REGION}:
+        return
+    print(*describe_keys([account]), sep="\n", file=err)
     if Kind.KEYRING in kinds:
         raise CommandFailed(
             f"the cluster still uses the master key {account.id}: run `quorate auth rotate-master-key` first"

@@ -375,7 +375,8 @@ def _index_rows(tables: Iterable[admin_pb2.Table]) -> Iterable[list[str]]:
                 f"{index.backfill_scanned} of {index.backfill_items} items,"
                 f" {index.backfill_skipped} skipped"
                 if index.is_backfilling
-                else "",
+                else f"has left out {counted(index.backfill_skipped, 'item')}"
+                * bool(index.backfill_skipped),
             ]
 
 

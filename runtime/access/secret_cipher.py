@@ -38,23 +38,30 @@ class KeyringLocked(Exception):
 
 @dataclass(frozen=True, slots=True)
 class MasterKey:
-    """A master key, and the fingerprint that may be shown in its place."""
+    """A master key, and the fingerprint that may be shown in its place. One that `is_read_only` is never chosen."""
 
     key_id: str
     material: bytes = field(repr=False)
+    is_read_only: bool = field(default=False, compare=False)
 
     @classmethod
-    def from_text(cls, text: str) -> "MasterKey":
+    def from_text(cls, text: str, *, is_read_only: bool = False) -> "MasterKey":
         """Derive the key from the random text that an operator keeps."""
         seed = text.encode(errors="surrogateescape")
         return cls(
             hmac.digest(seed, b"quorate master key id", "sha256")[:6].hex(),
             hmac.digest(seed, b"quorate master key", "sha256"),
+            is_read_only,
         )
 
 
 MasterKeys: TypeAlias = Callable[[], Sequence[MasterKey]]
 """Returns the master keys that a process is given at this moment, the newest last."""
+
+
+def own_keys(masters: Sequence[MasterKey]) -> list[MasterKey]:
+    """Return the keys among which a cluster chooses its first master key, and its next."""
+    return [each for each in masters if not each.is_read_only]
 
 
 def data_key_of(ciphertext: bytes) -> int:
@@ -183,7 +190,7 @@ class SecretCipher:
         async def plan() -> WritePlan[KeyringRow]:
             if (keyring := await self._catalog.fetch(KeyringRow, CLUSTER)) is not None:
                 return [], keyring
-            masters = self.master_keys()
+            masters = own_keys(self.master_keys())
             if not masters:
                 raise KeyringLocked("this process has no master key: set --master-key-file")
             self._check_key_of_disks()

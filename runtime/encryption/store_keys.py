@@ -8,7 +8,7 @@ from catalog.access_rows import CLUSTER
 from catalog.kms.encryption_rows import EncryptionRow, TableKey, TableKeysRow
 from catalog.kms.rows import KmsKey
 from catalog.tables.encryption import BUILT_IN
-from runtime.access.secret_cipher import MasterKey, SecretCipher
+from runtime.access.secret_cipher import MasterKey, SecretCipher, own_keys
 from runtime.archive.formats import kms_copy_key
 from runtime.archive.listing import read_object
 from runtime.cluster.catalog_view import CatalogView
@@ -72,7 +72,7 @@ class CatalogStoreKeys:
             return None
         if (keyring := self._secret_cipher.keyring) is not None:
             return self.master_key(keyring.master_key_id)
-        if not (given := self._secret_cipher.master_keys()):
+        if not (given := own_keys(self._secret_cipher.master_keys())):
             raise KeyMissing("the cluster encrypts its backups, and this process has no master key")
         return given[0]  # the keyring will be made with it
 
@@ -83,7 +83,7 @@ class CatalogStoreKeys:
         if key_id not in self._masters:
             raise KeyMissing(
                 f"an object is encrypted under the master key {key_id}, which this process lacks. "
-                "Add that key as a further line to the master key file of every admin and router",
+                "Add it to the master key file of every admin and router, with `quorate auth add-master-key`",
                 key_id,
             )
         return self._masters[key_id]

@@ -11,6 +11,7 @@ from catalog.access_rows import AuthMode
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.keyring_watch import KeyringWatch
 from runtime.access.secret_cipher import MasterKey, MasterKeys
+from runtime.process.key_files import READ_ONLY
 from runtime.process.master_key_source import master_keys_of
 from runtime.settings.access import AUTH_STALE_MAX, MASTER_KEY
 from runtime.settings.addresses import is_loopback, must_enforce, parse_listen
@@ -40,10 +41,17 @@ class AccessOptions:
     key_permissions: str | None = None
 
 
+def master_key_of(line: str) -> MasterKey:
+    """Return the key in a line of a master key file."""
+    return MasterKey.from_text(
+        line.removeprefix(READ_ONLY), is_read_only=line.startswith(READ_ONLY)
+    )
+
+
 def given_master_keys(flags: argparse.Namespace) -> MasterKeys:
     """Return the source of a process's master keys. Raises `BadKey`."""
     texts = master_keys_of(flags)
-    return lambda: [MasterKey.from_text(text) for text in texts()]
+    return lambda: [master_key_of(text) for text in texts()]
 
 
 def access_of(flags: argparse.Namespace, listens: Iterable[str]) -> AccessOptions:

@@ -6,7 +6,7 @@ No message of this module repeats a secret or a line of a file.
 import argparse
 import re
 from base64 import b32encode, b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,8 @@ from runtime.process.privacy import keep_from_git
 MASTER_KEY_LENGTH_MIN: Final = 32
 KEY_FILE_BYTES_MAX: Final = 1 << 20
 RETIRED_SUFFIX: Final = ".retired"
+READ_ONLY: Final = "read-only:"
+"""Begins the line of a master key that opens another cluster's backups, and under which nothing is encrypted."""
 
 
 class BadKey(argparse.ArgumentTypeError):
@@ -92,16 +94,40 @@ def append_master_key(path: Path, key: str) -> None:
         raise BadKey(f"{path}: {error.strerror}") from None
 
 
+def add_read_only_keys(path: Path, keys: Sequence[str]) -> None:
+    """Add master keys to a file as read-only, or mark those that it has. Owner and mode stay. Raises `BadKey`."""
+    marked = list(dict.fromkeys(READ_ONLY + key.removeprefix(READ_ONLY) for key in keys))
+    real = path.resolve()
+    try:
+        with system.locked_directory(real.parent):
+            lines = [
+                each for each in read_master_keys(real) if not {each, READ_ONLY + each} & {*marked}
+            ]
+            if not (own := _own(lines)):
+                raise BadKey(f"{path} has these keys already, and no other of its own")
+            # Not at the end: a process of 1.0.0rc1 knows no mark, and would rotate to the last line.
+            at = len(lines) - 1 - lines[::-1].index(own[-1])
+            lines[at:at] = marked
+            durable.write_file(real, "".join(f"{each}\n" for each in lines), like=real.stat())
+    except OSError as error:
+        raise BadKey(f"{path}: {error.strerror}") from None
+
+
+def _own(keys: Sequence[str]) -> list[str]:
+    return [key for key in keys if not key.startswith(READ_ONLY)]
+
+
 def check_retirement(path: Path, key_id: str, id_of: Callable[[str], str]) -> list[str]:
     """Return the ids of a master key file's keys, from which the one with that id is to be retired.
 
     Raises:
-        BadKey: The file has no such key, or it is the last one, which is in use or about to be.
+        BadKey: The file has no such key, or it is the last of its own, which is in use or about to be.
     """
-    ids = [id_of(key) for key in read_master_keys(path)]
+    keys = read_master_keys(path)
+    ids = [id_of(key) for key in keys]
     if key_id not in ids:
         raise BadKey(f"{path} has no key with that id, only {', '.join(ids)}")
-    if key_id == ids[-1]:
+    if key_id == id_of(_own(keys)[-1]):
         raise BadKey(f"{key_id} is the newest key of {path}, and only older keys are removed")
     return ids
 
@@ -141,7 +167,11 @@ def parse_master_keys(text: str, source: str) -> list[str]:
     key. Nothing may be encrypted under those. Before a sound key they still open what was, until they are retired.
     """
     keys = _split_keys(text, source)
-    if "\0" in keys[-1]:
+    if not (own := _own(keys)):
+        raise BadKey(
+            f"{source}: all master keys are read-only. Add one with `quorate auth new-master-key`"
+        )
+    if "\0" in own[-1]:
         raise BadKey(
             f"{source}: the newest master key has zero bytes, as a power cut leaves them. Add a key with "
             "`quorate auth new-master-key`, and keep that line until `quorate auth remove-master-key` takes it"
@@ -151,7 +181,7 @@ def parse_master_keys(text: str, source: str) -> list[str]:
 
 def _split_keys(text: str, source: str) -> list[str]:
     keys = text.split()
-    if not keys or min(map(len, keys)) < MASTER_KEY_LENGTH_MIN:
+    if not keys or min(len(key.removeprefix(READ_ONLY)) for key in keys) < MASTER_KEY_LENGTH_MIN:
         raise BadKey(
             f"{source}: expected master keys of at least {MASTER_KEY_LENGTH_MIN} random characters, one a line"
         )

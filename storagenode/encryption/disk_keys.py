@@ -35,6 +35,7 @@ from runtime.access.secret_cipher import (
     MasterKeys,
     decrypt_salted,
     encrypt_salted,
+    own_keys,
 )
 from runtime.encryption.objects import KeyMissing, ObjectKey
 from storagenode.data_directory import DamagedDirectory
@@ -113,7 +114,9 @@ class DiskKeys:
         """
         if not self.file.generation and (masters := self._master_keys()):
             # As for the keyring: the oldest key is the one that all processes have.
-            master = next((each for each in masters[::-1] if each.key_id in in_use), masters[0])
+            master = next(
+                (each for each in masters[::-1] if each.key_id in in_use), own_keys(masters)[0]
+            )
             file = self._with_node_keys(FIRST_GENERATION, master)
             self._use(replace(file, converted=file.generation if is_empty else 0))
         return bool(self.file.generation)

@@ -403,6 +403,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
                     wrong=part.wrong,
                     settled=part.settled,
                     is_cut=part.is_cut,
+                    unfit=part.unfit,
                 )
                 for part in parts
             ]

@@ -73,7 +73,7 @@ ONLY_PARSED = {
     r"^make |^python -m tests\.": "needs the source tree",
     r"^quorate (up|local|down|console)\b": "starts or ends a server, or opens a browser",
     r"^export (AWS_SHARED|AWS_ENDPOINT_URL_S3)|https://localhost": "names the keys or ports of that server",
-    r"^quorate (new-identity|auth reset-root-key)|--from 49c|master\.key >>|--data-dir new": "needs two clusters",
+    r"^quorate (new-identity|auth reset-root-key)|--from 49c|add-master-key|--data-dir new": "needs two clusters",
     r"^quorate bench ": "its exit code depends on the machine's speed; tests/local/benchmarking runs it",
     r"^quorate doctor\b": "its exit code depends on the machine; tests/cluster/diagnosing runs it",
     r"--from aws|--to aws": "would reach AWS",

@@ -73,7 +73,7 @@ COMMANDS = {
     ),
     **each_of(
         WRITES_WITHOUT_LOSS,
-        "auth mode, auth new-master-key, auth rotate-master-key, backup, balancing, bench, certs add-ca, "
+        "auth add-master-key, auth mode, auth new-master-key, backup, balancing, bench, certs add-ca, "
         "certs create, certs renew, drain, items count, new-identity, regions add, "
         "quota set, scrub, split, undrain",
     ),
@@ -84,6 +84,10 @@ COMMANDS = {
         "auth reset-root-key, regions abandon-changes, regions accept-loss, regions replace, regions take-over",
     ),
     "apply": under_flag("--replace", "{folder}/other-keys.json --yes --to {http}"),
+    "auth rotate-master-key": under_flag(
+        "--to-key",
+        shown_by="local/encryption/test_removing_keys.py::test_another_clusters_key_is_adopted_only_by_its_id",
+    ),
     "backups": under_flag(
         "--delete", shown_by="local/test_consent_walk.py::test_no_variable_gives_consent"
     ),

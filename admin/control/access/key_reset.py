@@ -1,7 +1,7 @@
 """Replaces a lost root key or master key. It needs what an admin process has, and no listening port."""
 
 from admin.control.access.root_key import RootKeys
-from runtime.access.secret_cipher import KeyringLocked, SecretCipher
+from runtime.access.secret_cipher import KeyringLocked, SecretCipher, own_keys
 from runtime.cluster.catalog import CatalogClient, update
 from runtime.process.key_files import BadKey
 
@@ -33,5 +33,5 @@ async def reset_root_key(
         else:
             raise BadKey("the master key is not lost: run the command without --master-key-lost")
         await root_keys.delete_all()
-        await catalog.write([update(secret_cipher.restarted(keyring, masters[-1]))])
+        await catalog.write([update(secret_cipher.restarted(keyring, own_keys(masters)[-1]))])
     await root_keys.reset()

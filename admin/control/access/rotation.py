@@ -22,11 +22,11 @@ The disks and the backup store follow the keyring's master key separately (`admi
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.encryption.account.history import retiring
@@ -37,8 +37,16 @@ from catalog.identities.directory import Draft
 from catalog.identities.rows import AccessKey
 from runtime.access.identities import Identities
 from runtime.access.keyring_watch import ANNOUNCE_S
-from runtime.access.secret_cipher import DecryptionError, KeyringLocked, SecretCipher, data_key_of
+from runtime.access.secret_cipher import (
+    DecryptionError,
+    KeyringLocked,
+    MasterKey,
+    SecretCipher,
+    data_key_of,
+    own_keys,
+)
 from runtime.cluster.catalog import CatalogClient, WritePlan, update
+from runtime.encryption.needs import key_history
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +61,10 @@ INTERVAL_S: Final = 2.0
 """Seconds between runs. The wait for objections is counted in runs, so this is a fraction of `ANNOUNCE_S`."""
 ATTEMPTS_MAX: Final = 5
 """Attempts to begin a rotation. The write conflicts only with an objection or a step of an earlier rotation."""
+
+
+Objection: TypeAlias = Callable[[str], Awaitable[str]]
+"""Gets the id of a master key, and returns why it may be another cluster's; empty if it is not."""
 
 
 class RotationRefused(Exception):
@@ -87,11 +99,15 @@ class Rotation(Reconciler):
         # The data key with which this admin has found all secrets of access keys to be encrypted.
         self._reencrypted_for = 0
 
-    async def begin(self, *, ends_sessions: bool) -> bool:
+    async def begin(
+        self, *, ends_sessions: bool, key_id: str = "", objection: Objection | None = None
+    ) -> bool:
         """Change to this process's newest master key; return False if the cluster has that one already.
 
         Args:
             ends_sessions: Replace every data key that has encrypted a session, even if the master key stays.
+            key_id: The id of that key, if the operator has named it. `objection` is then not asked.
+            objection: Knows whether the key is another cluster's.
 
         Raises:
             RotationRefused, KeyringLocked: Nothing was changed.
@@ -99,18 +115,24 @@ class Rotation(Reconciler):
         """
 
         async def plan() -> WritePlan[bool]:
-            keyring, masters = (
-                await self._secret_cipher.committed_keyring(),
-                self._secret_cipher.master_keys(),
-            )
-            if self._secret_cipher.master_of(keyring) == masters[-1]:
+            keyring = await self._secret_cipher.committed_keyring()
+            present = self._secret_cipher.master_of(keyring)
+            newest = own_keys(self._secret_cipher.master_keys())[-1]
+            if key_id not in ("", newest.key_id):
+                raise RotationRefused(f"its newest master key is {newest.key_id}, not {key_id}")
+            if present == newest:
                 if not ends_sessions:
                     return [], False
                 if keyring.active < keyring.newest:  # the newest data key has encrypted nothing yet
                     following = replace(keyring, version=keyring.version + 1)
                 else:
-                    following = self._secret_cipher.rotated(keyring, masters[-1])
+                    following = self._secret_cipher.rotated(keyring, newest)
                 return [update(replace(following, ends_sessions=True))], False
+            if not key_id and (doubt := await self._doubt(present, newest, objection)):
+                raise RotationRefused(
+                    f"its newest master key, {newest.key_id}, {doubt}. Add one with `quorate auth new-master-key`,"
+                    f" or give --to-key {newest.key_id} if this cluster is to use it"
+                )
             # The backups that exist would be encrypted again, under a key that nobody has saved.
             if reason := self._backup_hold():
                 raise RotationRefused(reason)
@@ -118,9 +140,17 @@ class Rotation(Reconciler):
                 raise RotationRefused("too many rotations in a row: wait, or pass --end-sessions")
             keyring = replace(keyring, ends_sessions=keyring.ends_sessions or ends_sessions)
             retirement = await retiring(self._catalog, keyring.master_key_id)
-            return [update(self._secret_cipher.rotated(keyring, masters[-1])), retirement], True
+            return [update(self._secret_cipher.rotated(keyring, newest)), retirement], True
 
         return await self._catalog.change(plan, ATTEMPTS_MAX)
+
+    async def _doubt(
+        self, present: MasterKey, newest: MasterKey, objection: Objection | None
+    ) -> str:
+        # Marking the cluster's key as read-only has made an older line the newest, and that key may have leaked.
+        if present.is_read_only and newest.key_id in key_history(self._catalog.view).retired:
+            return "is one that a rotation has replaced"
+        return await objection(newest.key_id) if objection else ""
 
     def stale_keys(self, data_key: int) -> list[AccessKey]:
         """Return the access keys whose secrets are encrypted under a data key older than `data_key`."""

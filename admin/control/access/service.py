@@ -8,7 +8,7 @@ import grpc
 
 from admin.control.access.gate import Gate
 from admin.control.access.keeper import AccessKeeper
-from admin.control.access.rotation import RotationRefused
+from admin.control.access.rotation import Objection, RotationRefused
 from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from proto import admin_pb2
@@ -20,7 +20,8 @@ from runtime.process.key_files import BadKey
 class AccessService:
     """Implements the access methods of `AdminApi`. A method that fails aborts its gRPC call."""
 
-    def __init__(self, keeper: AccessKeeper, gate: Gate) -> None:
+    def __init__(self, keeper: AccessKeeper, gate: Gate, objection: Objection) -> None:
+        self._objection = objection
         self.keeper = keeper
         self.gate = gate
 
@@ -45,10 +46,16 @@ class AccessService:
             await self.keeper.store_mode(mode)
         return self.keeper.state()
 
-    async def rotate(self, ends_sessions: bool, context: Any) -> admin_pb2.RotateMasterKeyResponse:
+    async def rotate(
+        self, request: admin_pb2.RotateMasterKeyRequest, context: Any
+    ) -> admin_pb2.RotateMasterKeyResponse:
         """Begin a rotation to this admin's newest master key."""
         async with _refusals(context):
-            has_begun = await self.keeper.rotation.begin(ends_sessions=ends_sessions)
+            has_begun = await self.keeper.rotation.begin(
+                ends_sessions=request.ends_sessions,
+                key_id=request.key_id,
+                objection=self._objection,
+            )
         return admin_pb2.RotateMasterKeyResponse(has_begun=has_begun)
 
 

@@ -108,7 +108,7 @@ def planned_kms(
     if reasons := some(dict.fromkeys(unopened.values())):
         if not request.accepts_loss:
             raise Refused(
-                f"{reasons}. Add the backup's master key as a further line to the master key file of every admin. "
+                f"{reasons}. Give the backup's master key to every admin, with `quorate auth add-master-key`. "
                 "If it is lost, --accept-loss restores the other KMS keys"
             )
         remarks.omissions += [

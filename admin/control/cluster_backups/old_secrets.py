@@ -27,7 +27,7 @@ async def secrets_of(
     if master is None:
         raise Refused(
             f"the backup's access keys are sealed under the master key {keyring.master_key_id}, which this admin "
-            "lacks. Add that key as a further line to the master key file of every admin. If it is lost, "
+            "lacks. Give it to every admin, with `quorate auth add-master-key`. If it is lost, "
             "--without-keys restores the users without their keys"
         )
 

@@ -33,7 +33,7 @@ from catalog.json_rows import table_of_text
 from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
 from catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
-from runtime.access.secret_cipher import SecretCipher
+from runtime.access.secret_cipher import SecretCipher, own_keys
 from runtime.archive.formats import Damaged, ListedArchive, home_in, listed_key
 from runtime.archive.reading import Throttle
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, WritePlan, insert, update
@@ -335,7 +335,7 @@ class Verifier:
         """Add the master keys that were used for a result, and a note on each older one."""
         with suppress(Damaged, KeyMissing):  # the reading has met the same, and reported it
             used, keyring = await empty.used_master_keys(), self._secret_cipher.keyring
-            given = [each.key_id for each in self._secret_cipher.master_keys()]
+            given = [each.key_id for each in own_keys(self._secret_cipher.master_keys())]
             present = given[-1:] if keyring is None else [keyring.master_key_id]
             found.master_key_ids.extend(used)
             found.notes.extend(

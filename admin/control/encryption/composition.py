@@ -43,6 +43,7 @@ class EncryptionFeature(Feature):
 
     Attributes:
         table_keys: Generates, wraps and unwraps table keys through the key services.
+        accountant: Finds out what needs a key.
         store: The backup store, wrapped so that it encrypts; None if there is none. Other features must use this.
     """
 
@@ -85,7 +86,7 @@ class EncryptionFeature(Feature):
             check_interval_s=check_interval_s,
             grace_s=grace_s,
         )
-        self._accountant = Accountant(context, secret_cipher, self.store, trusted_home)
+        self.accountant = Accountant(context, secret_cipher, self.store, trusted_home)
         self.reconcilers = (
             reconciler,
             KmsCopies(catalog, home, platform.deletion_clock),
@@ -141,7 +142,7 @@ class EncryptionFeature(Feature):
                 await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")
         if not request.lists_keys:
             return self.state()
-        keys, troubles = await self._accountant.account(request.wait_s)
+        keys, troubles = await self.accountant.account(request.wait_s)
         state = self.state()
         state.keys.extend(keys)
         state.troubles.extend(troubles)

@@ -13,6 +13,7 @@ from admin.control.scrubs.replicas import PARTITIONS_MAX, ask_leader
 from catalog.tables.key_conversions import is_hidden
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.global_indexes import GlobalIndex
+from datamodel.plurals import counted
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -79,6 +80,7 @@ def summary(
             continue
         for part in parts:
             result.entries += part.entries
+            result.left_out += part.unfit
             if part.missing or part.surplus or part.wrong or part.settled:
                 result.differences.add(
                     table_group=group,
@@ -109,9 +111,10 @@ def describe(result: admin_pb2.IndexScrub) -> tuple[bool, list[str]]:
     ]
     if result.status == FAILED:
         return False, [f"{head} not compared to the end: {result.error}", *lines]
-    if not lines:
-        return True, [f"{head} {result.entries} entries, equal to its table"]
-    return False, [f"{head} {result.entries} entries, differed from its table", *lines]
+    text = f"{head} {result.entries} entries, {'differed from' if lines else 'equal to'} its table"
+    if result.left_out:
+        text += f"; it leaves out {counted(result.left_out, 'item')} with an attribute that does not fit it"
+    return not lines, [text, *lines]
 
 
 def _found(difference: admin_pb2.IndexScrub.Difference) -> str:

@@ -219,7 +219,7 @@ def _table(
         if place in backfills:
             each.backfill_scanned = backfills[place].scanned
             each.backfill_skipped = backfills[place].skipped
-            each.backfill_items = own.items
+            each.backfill_items = own.items * index.is_backfilling
     return shown
 
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from proto.wire.feed_messages import BACKFILL_DONE
@@ -43,7 +44,7 @@ def is_filled(answer: StatsReply, sources: Collection[int]) -> bool:
 
 
 async def fetch_backfills(
-    client: ClusterClient, view: CatalogView, table_name: str = ""
+    client: ClusterClient, view: CatalogView, table_name: str = "", *, with_ended: bool = False
 ) -> dict[tuple[int, int], Backfill]:
     """The progress of each index that is being filled, by table id and number of the index.
 
@@ -51,6 +52,7 @@ async def fetch_backfills(
         client: Reaches the partitions. What does not answer counts as not begun.
         view: Which indexes there are.
         table_name: The table to report on; empty for all.
+        with_ended: Also return the indexes that have been added to a table, with only `skipped`.
     """
     slots = asyncio.Semaphore(CALLS_MAX)
 
@@ -68,7 +70,20 @@ async def fetch_backfills(
         for index in table.global_indexes
         if index.status == "CREATING" and index.is_backfilling
     }
-    found = {}
+    # Only an index's first partition counts what is skipped.
+    ended = {
+        (table.table_id, index.number): row.group
+        for table in view.tables.values()
+        if with_ended and table_name in ("", table.name)
+        for index in table.global_indexes
+        if index.is_added and index.status in ("ACTIVE", "UPDATING")
+        for row in islice(view.partitions(table.table_id, index.number), 1)
+    }
+    answers = await asyncio.gather(*map(ask, ended.values()))
+    found = {
+        place: Backfill(0, backfill([each]).skipped)
+        for place, each in zip(ended, answers, strict=True)
+    }
     for place, members in groups.items():
         found[place] = backfill(await asyncio.gather(*map(ask, members)))
     return found

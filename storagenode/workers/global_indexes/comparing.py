@@ -15,7 +15,6 @@ A comparison that `schedule.py` starts is slower, and gives way to whatever its 
 
 import asyncio
 import logging
-from bisect import bisect_right
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
@@ -49,13 +48,13 @@ from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes.entry_digests import (
     DigestTally,
     differences,
-    expected_entry,
     item_key_reader,
     stored_entry_digest,
 )
 from storagenode.workers.global_indexes.feeder import IndexFeeder, Target
 from storagenode.workers.global_indexes.pieces import (
     ComparedPart,
+    ExpectedEntries,
     NotComparable,
     Piece,
     PieceExpired,
@@ -285,8 +284,10 @@ class IndexComparer:
         for target, both in compared.items():
             buckets = both.expected.differing(both.found)
             if not buckets:
-                entries = both.expected.count
-                parts.append(ComparedPart(target.rule.number, target.group, both.position, entries))
+                part = ComparedPart(
+                    target.rule.number, target.group, both.position, both.expected.count
+                )
+                parts.append(replace(part, unfit=both.expected.unfit))
                 continue
             listed[target] = both.expected.within(buckets, both.found, LISTED_MAX)
             if len(listed[target]) < len(buckets):
@@ -314,6 +315,7 @@ class IndexComparer:
             len(found.wrong),
             len(both.expected.listed - still),
             is_cut,
+            both.expected.unfit,
         )
         self.mismatches += part.differences
         log.error(
@@ -490,12 +492,7 @@ class IndexComparer:
         throttle: "_Throttle",
     ) -> None:
         """Add to each tally the entries that the table's items require."""
-        table_id = replica.table_id
-        in_order = sorted(expected, key=lambda target: target.start)
-        indexes = []
-        for rule in {target.rule.number: target.rule for target in in_order}.values():
-            targets = [target for target in in_order if target.rule.number == rule.number]
-            indexes.append((rule, targets, [target.start for target in targets]))
+        tallies = ExpectedEntries(replica.table_id, items, expected)
         cursor = snapshot.walk(*data_range(items.start, items.end))
         try:
             for found, record in cursor:
@@ -505,15 +502,9 @@ class IndexComparer:
                 if part_of(found, len(DATA)) != ITEMS_PART:
                     cursor.skip_to(part_start(found, ITEMS_PART, len(DATA)))
                     continue
-                key, item = found[len(DATA) :], decode_item(open_record(record))
-                for rule, targets, starts in indexes:
-                    entry = expected_entry(table_id, rule, key, item)
-                    if entry is None or not items.has_entry(entry[0]):
-                        continue
-                    place = bisect_right(starts, entry[0]) - 1
-                    if place >= 0 and entry[0] < targets[place].end:
-                        expected[targets[place]].add(*entry, key)
-                await throttle.step(len(indexes) + len(record) // ENTRY_BYTES, key)
+                key = found[len(DATA) :]
+                tallies.add(key, decode_item(open_record(record)))
+                await throttle.step(len(tallies.indexes) + len(record) // ENTRY_BYTES, key)
         finally:
             cursor.close()
 

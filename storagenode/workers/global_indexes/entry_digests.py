@@ -98,6 +98,7 @@ class DigestTally:
         listed: Buckets whose entries are kept one by one.
         entries: The digests of those entries, by key.
         items: The keys of their items, likewise.
+        unfit: At the table's side, the items that cannot be in the index. Only its first partition counts them.
     """
 
     def __init__(self, listed: Iterable[int] = ()) -> None:
@@ -105,6 +106,7 @@ class DigestTally:
         self.listed = frozenset(listed)
         self.entries: dict[bytes, bytes] = {}
         self.items: dict[bytes, bytes] = {}
+        self.unfit = 0
         self._counts = [0] * BUCKETS
         self._digests = [0] * BUCKETS
 

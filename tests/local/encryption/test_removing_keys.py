@@ -5,6 +5,7 @@ import asyncio
 from cli.main import main
 from tests.local.database import on_loop
 from tests.local.encryption.keyed import NEW, NEW_KEY, OLD, OLD_KEY, THIRD, THIRD_KEY, keyed
+from tests.support.keyed_tables import under
 
 
 async def remove(cluster, file, key_id, *flags):
@@ -54,3 +55,60 @@ async def test_a_doubt_needs_the_flag_and_another_cluster_proves_nothing(tmp_pat
         assert await remove(cluster, other, NEW, "--without-proof") == 1
         assert "has no key of" in capsys.readouterr().err
         assert NEW_KEY in other.read_text()
+
+
+@on_loop
+async def test_a_read_only_key_restores_is_never_rotated_to_and_can_be_removed(tmp_path, capsys):
+    async with keyed(tmp_path, OLD_KEY) as production:
+        await production.table("orders", under(await production.new_kms_key()))
+        await production.done("backup", "nightly")
+    (other := tmp_path / "of-production").write_text(OLD_KEY)
+    async with keyed(tmp_path, NEW_KEY) as staging:
+        file = staging._file
+        for _ in range(2):
+            assert main(["auth", "add-master-key", "--read-only", str(file), str(other)]) == 0
+        assert OLD in capsys.readouterr().out
+        assert file.read_text().split() == [f"read-only:{OLD_KEY}", NEW_KEY]
+        await staging.done("restore", "nightly")
+        staging.give(NEW_KEY, f"read-only:{OLD_KEY}")
+        await staging.said("auth", "rotate-master-key", "--end-sessions")
+        assert staging.admin.access.state().master_key_id == NEW
+        assert await remove(staging, file, NEW) == 1
+        assert await remove(staging, file, OLD) == 0
+        assert file.read_text().split() == [NEW_KEY]
+        assert (await staging.account())[OLD]["needs"].keys() == {"other cluster"}
+        assert (await staging.call("Scan", TableName="orders"))["Count"]
+
+
+@on_loop
+async def test_another_clusters_key_is_adopted_only_by_its_id(tmp_path):
+    async with keyed(tmp_path, OLD_KEY) as production:
+        await production.table("orders")
+        await production.done("backup", "nightly")
+    async with keyed(tmp_path, NEW_KEY) as staging:
+        await staging.table("own")
+        await staging.settle()
+
+        async def refusal(*flags):
+            ended = await staging.command("auth", "rotate-master-key", *flags)
+            assert ended.code == 1
+            return ended.err
+
+        staging.give(NEW_KEY, OLD_KEY)
+        assert f"another cluster, whose backups are in {production.home}" in await refusal(
+            "--end-sessions"
+        )
+        assert f"not {THIRD}" in await refusal("--to-key", THIRD)
+        assert staging.admin.access.state().master_key_id == NEW
+        await staging.said("auth", "rotate-master-key", "--to-key", OLD)
+        assert staging.admin.access.state().master_key_id == OLD
+        staging.give(NEW_KEY, f"read-only:{OLD_KEY}")
+        assert await remove(staging, staging._file, OLD) == 1
+        assert "that a rotation has replaced" in await refusal()
+
+
+def test_a_file_keeps_a_key_of_its_own(tmp_path, capsys):
+    (file := tmp_path / "keys").write_text(OLD_KEY)
+    assert main(["auth", "add-master-key", "--read-only", str(file), str(file)]) == 1
+    assert "no other of its own" in capsys.readouterr().err
+    assert file.read_text() == OLD_KEY

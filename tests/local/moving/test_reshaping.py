@@ -1,5 +1,6 @@
 """`quorate copy` with a filter, a function and `--replace`, and with old items that an index leaves out."""
 
+import asyncio
 import json
 import os
 import signal
@@ -15,6 +16,9 @@ from cli.main import main
 from quorate.testing import local
 from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
+from tests.local.backups.operators import operated
+from tests.local.backups.test_copy_command import apply, write_export
+from tests.local.database import on_loop
 from tests.local.moving.test_follow_command import REGIONS, Sides, stream
 from tests.support import vectors
 
@@ -64,7 +68,8 @@ class Tables(Sides):
 
     def items(self, side=None):
         return sorted(
-            (side or self.target).scan("orders"), key=lambda each: json.dumps(each, sort_keys=True)
+            (side or self.target).client().scan(TableName="orders", ConsistentRead=True)["Items"],
+            key=lambda each: json.dumps(each, sort_keys=True),
         )
 
     def indexes(self, client=None):
@@ -249,6 +254,44 @@ def test_old_items_arrive_and_an_index_in_use_goes_only_with_consent(tables):
     assert tables.indexes()["byg"] == "ACTIVE"
     assert tables.copy("--into-existing", "--rebuild-indexes") == 0
     tables.assert_whole()
+
+
+@on_loop
+async def test_status_and_scrub_count_the_old_items(tmp_path, capsys):
+    async with operated(tmp_path / "store") as cluster:
+        await cluster.call("CreateTable", **create_request("orders", "S"))
+        await cluster.put("orders", "sparse")
+        for number, value in enumerate((*UNFIT, {"S": "fit"})):
+            await cluster.put("orders", str(number), g=value)
+        await cluster.call("UpdateTable", TableName="orders", **BY_G)
+        await cluster.until(lambda view: view.tables["orders"].global_indexes and not view.jobs)
+        await cluster.put("orders", "0", g={"S": "corrected"})
+
+        async def line(*words):
+            await asyncio.to_thread(main, [*words, "--admin", cluster._target.address])
+            return next(each for each in capsys.readouterr().out.splitlines() if "byg" in each)
+
+        assert "2 entries, equal to its table; it leaves out 3 items" in await line(
+            "scrub", "--indexes"
+        )
+        assert (await line("status")).endswith("has left out 4 items")
+
+
+def test_an_export_brings_old_items_with_the_flag(tables, tmp_path):
+    tables.add_old_items()
+    assert tables.copy() == 0
+    key = {"pk": {"S": "older"}}
+    change = {
+        "Metadata": {"WriteTimestampMicros": {"N": "1"}},
+        "Keys": key,
+        "NewImage": key | {"g": UNFIT[0]},
+    }
+    place = write_export(tmp_path, (1, 2), [json.dumps(change)])
+    assert apply(tables.target, place, "--unfiltered") == 1
+    assert apply(tables.target, place, "--forget") == 0
+    assert apply(tables.target, place, "--unfiltered", "--rebuild-indexes") == 0
+    assert change["NewImage"] in tables.items()
+    assert tables.indexes() == {"byg": "ACTIVE", "near": "ACTIVE"}
 
 
 def test_a_function_may_keep_old_items_but_make_no_new_ones(tables):

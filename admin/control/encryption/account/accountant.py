@@ -5,7 +5,7 @@ keys adds no object under an older one behind the pass.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
@@ -100,6 +100,29 @@ class Accountant:
         accounts = key_accounts(self._view, evidence)
         await self._withdraw_claims(before, evidence)
         return accounts, list(store_troubles(before, evidence))
+
+    async def use_by_others(self, key_id: str) -> str:
+        """Return why a master key may be that of another cluster in the store; empty if it is not.
+
+        The cluster's other regions do not count, since they share a file of keys.
+        """
+        if self._survey is None:
+            return ""
+        own = home_of(self._context.region, self._context.client.cluster_id)
+        of_regions = tuple(home_of(name, "") for name, _ in self._regions())
+
+        def others(homes: Iterable[str]) -> list[str]:
+            return [each for each in homes if each != own and not each.startswith(of_regions)]
+
+        try:
+            async with asyncio.timeout(WAIT_S):
+                for home in others(await self._survey.homes()):
+                    if key_id in await self._survey.master_keys_of(home):
+                        return f"is used by another cluster, whose backups are in {home}"
+        except (StoreError, TimeoutError):
+            if others(key_history(self._view).homes):
+                return "may be used by another cluster, whose backups cannot be read now"
+        return ""
 
     async def _catch_up(self) -> list[_Finding]:
         try:

@@ -2,8 +2,8 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
+from contextlib import aclosing, suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
@@ -98,6 +98,31 @@ class StoreSurvey:
                 raise StoreUnavailable("folders of clusters came or went while it was read")
             self._cache = {digest: self._cache[digest] for digest in used}
             return StoreContents(found, dict(outer), dict(inner), lookout.first_keys)
+
+    async def homes(self) -> list[str]:
+        """Return the folders of all clusters. Raises `StoreError`."""
+        return await cluster_homes(self._store)
+
+    async def master_keys_of(self, home: str) -> set[str]:
+        """Return the keys that the first objects in each folder of a cluster need. Raises `StoreError`.
+
+        A rotation rewrites all of them, so they show the cluster's present master key.
+        """
+        keys: set[str] = set()
+        for folder in await self._store.folders(f"{home}/"):
+            run = []
+            async with aclosing(self._listed(f"{home}/{folder}/")) as listing:
+                async for listed in listing:
+                    run.append(listed)
+                    if len(run) == RUN_OBJECTS:
+                        break
+            found = await self._read_run(run, Lookout(self._store, list))
+            keys |= found.outer | found.inner
+        return keys
+
+    async def _listed(self, prefix: str) -> AsyncGenerator[Listed, None]:
+        async for listed in self._store.objects(prefix):
+            yield listed
 
     async def _runs(self, home: str, lookout: Lookout) -> AsyncIterator[list[Listed]]:
         run: list[Listed] = []
