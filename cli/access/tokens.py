@@ -9,8 +9,8 @@ from typing import Final
 
 import grpc
 
-from cli.client.credentials import ca_bundle_of
-from cli.connecting.connection import find_key
+from cli.connecting.connection import KEY_ADVICE, current_key, find_key
+from cli.connecting.credentials import ca_bundle_of
 from cli.local.cluster_file import read_cluster_file
 from datamodel.signatures.bearer_tokens import new_token
 from proto.dynamodb_pb2 import HelloRequest
@@ -27,11 +27,10 @@ def print_token(flags: argparse.Namespace) -> int:
         cluster = read_cluster_file(flags.data_dir)
         is_tls &= cluster.endpoint().startswith("https:")
         address, admin = cluster.grpc, cluster.first("admin")
-    key, _ = find_key(flags, os.environ, admin)
-    if key is None:
-        return _refuse(
-            "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --credentials FILE", 2
-        )
+    credentials, origin = find_key(flags, os.environ, admin)
+    if credentials is None:
+        return _refuse(f"{origin}; {KEY_ADVICE}", 2)
+    key = current_key(credentials)
     try:
         cluster_id = flags.cluster_id or _ask_cluster_id(address, is_tls=is_tls)
     except OSError as error:

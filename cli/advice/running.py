@@ -86,6 +86,7 @@ def _request(flags: argparse.Namespace, prices: str, endpoint_url: str) -> admin
         "--data-dir": flags.data_dir.absolute() if "typed_data_dir" in flags else None,
         "--admin": flags.admin if "typed_admin" in flags else None,
         "--credentials": flags.credentials and flags.credentials.absolute(),
+        "--profile": flags.profile,
         CLUSTER_TLS.flag: flags.cluster_tls and flags.cluster_tls.absolute(),
     }
     try:

@@ -11,9 +11,9 @@ from cli.benchmarking.workloads import (
     UPDATE,
     Plan,
 )
-from cli.client.aws_hosts import aws_region_of
 from cli.client.endpoints import AWS
 from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES
+from cli.connecting.aws_hosts import aws_region_of
 from cli.copying.following.plans import GB, GB_OUT, shown_cost
 from services.advice.prices import PriceList
 

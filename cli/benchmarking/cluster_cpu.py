@@ -12,6 +12,7 @@ from cli.benchmarking.sizing import ZONES
 from cli.connecting.connection import NotAdmitted
 from cli.connecting.flags import find_admin
 from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from runtime.process.key_files import BadKey
 
 _METRICS_BYTES_MAX: Final = 64 << 20
 """Several times the metrics of a storage node with thousands of replicas."""
@@ -68,7 +69,7 @@ def _storage_nodes(flags: argparse.Namespace, environment: Mapping[str, str]) ->
         raise NotMeasured(
             f"the admin at {flags.admin} does not answer ({error.code().name})"
         ) from None
-    except (NotAdmitted, ClusterFileError) as error:
+    except (BadKey, NotAdmitted, ClusterFileError) as error:
         raise NotMeasured(f"the admin does not list its storage nodes: {error}") from None
     return [node.metrics_address for node in nodes if node.is_reachable]
 

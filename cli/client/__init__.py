@@ -2,9 +2,6 @@
 
 flags.py             the flags for endpoints, pace and previews
 choosing.py          opens the endpoints that those flags name
-credentials.py       which key signs
-sdk_chain.py         keys and hosts from botocore
-aws_hosts.py         AWS's usual hosts, and the proxy for them
 endpoints.py         signed calls with retries
 transport.py         HTTP
 tables.py            listing, describing and creating tables

@@ -6,18 +6,20 @@ The functions raise `CommandFailed`, or `BadKey` for `--credentials`.
 import argparse
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
+from pathlib import Path
 from typing import TextIO
 
 from cli.base.failures import CommandFailed
 from cli.base.messages import announce, tell
 from cli.base.progress import wait_reporter
-from cli.client.aws_hosts import aws_region_of
-from cli.client.credentials import (
+from cli.client.endpoints import AWS, REAL_TIME, REGION_NAME, Endpoint
+from cli.connecting.aws_hosts import aws_region_of
+from cli.connecting.connection import flag_value, root_key_files
+from cli.connecting.credentials import (
     HOST_SETTINGS,
-    Credentials,
     Profiles,
     ca_bundle_of,
     flag_of,
@@ -25,8 +27,6 @@ from cli.client.credentials import (
     region_of,
     variables_of,
 )
-from cli.client.endpoints import AWS, REAL_TIME, REGION_NAME, Endpoint
-from cli.connecting.connection import find_key, flag_value
 from cli.local.cluster_file import ClusterFile, NoCluster, read_cluster_file
 from runtime.aws_domains import aws_url
 from runtime.objects.store import StoreRefused
@@ -44,17 +44,22 @@ def connect(
 
     Without a URL it is the cluster on `--data-dir`, which also tells its region and its root key.
     """
-    url, region, admin, found = flags.endpoint_url, flags.region, None, None
+    url, region, admin = flags.endpoint_url, flags.region, None
     if is_local := url is None or (flags.side and not url):
         cluster = _local_cluster(flags, environment)
         admin = cluster.first("admin")
         url, region = cluster.endpoint(), region or flag_value(admin, REGION.flag)
-    if is_local or flags.credentials is not None:
-        key, origin = find_key(flags, environment, admin)
-        found = None if key is None else Credentials.fixed(key, origin)
-    stop = threading.Event()
     endpoint = endpoint_of(
-        flags.side, url, region, flags.profile, environment, stop, err, silence_s_max, found
+        flags.side,
+        url,
+        region,
+        flags.profile,
+        environment,
+        threading.Event(),
+        err,
+        silence_s_max,
+        file=flags.credentials,
+        root_files=root_key_files(environment, admin) if is_local else None,
     )
     return endpoint, flag_value(admin, ACCOUNT_ID.flag) or ACCOUNT_ID.default
 
@@ -130,13 +135,15 @@ def endpoint_of(
     stop: threading.Event,
     err: TextIO | None = None,
     silence_s_max: float | None = None,
-    found: Credentials | None = None,
+    *,
+    file: Path | None = None,
+    root_files: Sequence[str] | None = None,
 ) -> Endpoint:
     """Return the endpoint at a URL or at `aws`, for the side `from` or `to`, or for the empty one.
 
     A URL on the command line counts for more than `AWS_REGION`, which is the same for both sides. So without a flag
-    for the region, requests to a Quorate are signed for the region that it serves at that URL. A key that was
-    `found` takes the place of AWS's variables. Long waits are told on `err`.
+    for the region, requests to a Quorate are signed for the region that it serves at that URL. Long waits are told
+    on `err`. `file` and `root_files` are those of `Profiles.search`.
     """
     given, say = variables_of(environment), partial(tell, err or sys.stderr)
     profiles = Profiles(given)
@@ -158,7 +165,9 @@ def endpoint_of(
     if not REGION_NAME.fullmatch(region):
         raise CommandFailed(f"{region!r} is no name of a region")
     try:
-        credentials = profiles.of_side(side, profile, region, is_aws=is_aws, found=found)
+        credentials = profiles.of_side(
+            side, profile, region, is_aws=is_aws, file=file, root_files=root_files
+        )
     except StoreRefused as error:
         raise CommandFailed(str(error)) from None
     variables.append(credentials.origin)

@@ -16,9 +16,9 @@ import msgspec
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import QUIET_WAIT_S
-from cli.client.aws_hosts import aws_region_of, proxy_for, streams_url_of
-from cli.client.credentials import Credentials
 from cli.client.transport import HttpTransport, Transport, tls_context
+from cli.connecting.aws_hosts import aws_region_of, proxy_for, streams_url_of
+from cli.connecting.credentials import Credentials
 from datamodel.signatures.signing import AccessKey, sign_post
 from runtime.aws_domains import aws_url
 from runtime.objects.store import StoreRefused
@@ -303,6 +303,8 @@ class Endpoint:
                     ) from None
                 code, reason = f"HTTP {status}", "no reason given"
             refusal = Refused(self.url, operation, code, reason, data)
+            if code in (_UNKNOWN_KEY, "InvalidSignatureException"):
+                refusal.args = (f"{refusal} (key: {self.credentials.origin})",)
             if code in _EXPIRED or code == _UNKNOWN_KEY:
                 self._replace_key(key, refusal, pauses)
                 continue

@@ -20,11 +20,11 @@ from typing import IO, Annotated, Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from cli.base.failures import CommandFailed
-from cli.client.credentials import key_for_exports
 from cli.client.definitions import Members
 from cli.client.endpoints import REAL_TIME, RETRY_TIMEOUT_S, Endpoint, Pauses
 from cli.client.spool import Spool
 from cli.client.writing import delete_request, put_request
+from cli.connecting.credentials import key_for_exports
 from datamodel.errors import DynamoDBError
 from datamodel.files.ion.text import TextIon
 from datamodel.files.ion.values import NotIon, NoValue, Symbols

@@ -46,7 +46,12 @@ def add_endpoint(
             "NAME",
             "the endpoint's region (default: a Quorate cluster's own, else AWS_REGION)",
         ),
-        ("--to-profile", "--profile", "NAME", "the profile in ~/.aws that signs for the endpoint"),
+        (
+            "--to-profile",
+            "--profile",
+            "NAME",
+            "the profile in ~/.aws that signs, which may name a role",
+        ),
     ):
         names = (to, flag) if has_to else (flag,)
         parser.add_argument(*names, dest=flag[2:].replace("-", "_"), metavar=metavar, help=text)

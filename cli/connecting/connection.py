@@ -1,21 +1,28 @@
-"""How a command reaches an admin: its address, the key that signs, and the certificate.
-
-Keys come only from flags, variables and files. No metadata service or credential process is ever asked.
-"""
+"""How a command reaches an admin: its address, the key that signs, and the certificate."""
 
 import argparse
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cli.local.cluster_file import ClusterFileError, ProcessEntry
-from runtime.process.key_files import BadKey, KeyPair, read_access_key
+from runtime.process.key_files import BadKey
 from runtime.settings import access as access_settings
+from runtime.settings.general import REGION
 
+if TYPE_CHECKING:  # `quorate up` and `quorate down` start faster without these
+    from cli.connecting.credentials import Credentials
+    from datamodel.signatures.signing import AccessKey
+
+KEY_ADVICE: Final = (
+    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --credentials FILE or --profile NAME"
+)
+_ROOT_FILES: Final = (access_settings.ROOT_KEY_OUTPUT, access_settings.ROOT_KEY_FILE)
+"""In the order of their precedence: a generated key has replaced any that was given."""
 _ANY_REGION: Final = "*"
 
 
@@ -25,13 +32,13 @@ class AdminTarget:
 
     Attributes:
         address: `host:port` of its gRPC server.
-        key: Signs the calls, if there is one.
-        key_source: Where the key was found, for messages.
+        credentials: Sign the calls, if there are any.
+        key_source: Where they were found, or why there are none, for messages.
         certificates: The folder of `--cluster-tls`, if the admin wants mutual TLS.
     """
 
     address: str
-    key: KeyPair | None = None
+    credentials: "Credentials | None" = None
     key_source: str = ""
     certificates: Path | None = None
 
@@ -57,17 +64,15 @@ def admin_stub(admin: AdminTarget, options: tuple[tuple[str, Any], ...] = ()) ->
     from proto.admin_pb2_grpc import AdminServiceStub
 
     with _open_channel(admin, options) as channel:
-        if (key := admin.key) is not None:
-            channel = _SignedChannel(channel, key)
+        if admin.credentials is not None:
+            channel = _SignedChannel(channel, admin.credentials)
         try:
             yield AdminServiceStub(channel)  # type: ignore[no-untyped-call]
         except grpc.RpcError as error:
-            if error.code() is grpc.StatusCode.PERMISSION_DENIED:
-                raise NotAdmitted(error.details()) from None
-            if error.code() is grpc.StatusCode.UNAUTHENTICATED:
+            if error.code() in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED):
                 hint = f"signed with the key from {admin.key_source}"
-                if key is None:
-                    hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --credentials FILE"
+                if admin.credentials is None:
+                    hint = "; ".join(filter(None, (admin.key_source, KEY_ADVICE)))
                 raise NotAdmitted(f"{error.details()} ({hint})") from None
             raise
 
@@ -75,8 +80,8 @@ def admin_stub(admin: AdminTarget, options: tuple[tuple[str, Any], ...] = ()) ->
 class _SignedChannel:
     """A channel whose stubs sign their calls. An interceptor would not see the bytes that are sent."""
 
-    def __init__(self, channel: Any, key: KeyPair) -> None:
-        self._key = key
+    def __init__(self, channel: Any, credentials: "Credentials") -> None:
+        self._credentials = credentials
         self.unary_unary = partial(self._method, channel.unary_unary)
         self.unary_stream = partial(self._method, channel.unary_stream)
 
@@ -90,8 +95,9 @@ class _SignedChannel:
         def call(request: Any, **call_options: Any) -> Any:
             message = request_serializer(request)
             now_s = time.time()  # noqa: TID251
+            key = current_key(self._credentials)
             signed = sign_post(
-                path, {}, message, self._key, region=_ANY_REGION, service="dynamodb", now_s=now_s
+                path, {}, message, key, region=_ANY_REGION, service="dynamodb", now_s=now_s
             )
             return send(message, metadata=tuple(signed.items()), **call_options)
 
@@ -117,65 +123,65 @@ def flag_value(process: ProcessEntry | None, flag: str) -> str | None:
     return words[words.index(flag) + 1] if flag in words[:-1] else None
 
 
+def root_key_files(environment: Mapping[str, str], admin: ProcessEntry | None) -> list[str]:
+    """Return the files that may have the root key of the local cluster's `admin`, or of this environment."""
+    named = (
+        flag_value(admin, each.flag) or environment.get(each.variable, "").strip()
+        for each in _ROOT_FILES
+    )
+    return list(filter(None, named))
+
+
 def find_key(
     flags: argparse.Namespace, environment: Mapping[str, str], admin: ProcessEntry | None
-) -> tuple[KeyPair | None, str]:
-    """Return the key to sign with, if there is one, and where it was found.
+) -> "tuple[Credentials | None, str]":
+    """Return what `credentials.Profiles.search` finds for an admin, and its origin; or None, and the reason.
 
-    `--credentials` takes precedence, then AWS's variables, then the root key of the local cluster's `admin` or of
-    this environment, then AWS's credentials file if a variable names the file or a profile.
+    With both `--credentials` and `--profile`, the file is the admin's and the profile the endpoint's.
 
     Raises:
-        BadKey: The file of `--credentials` cannot be used. Other sources are skipped, since an open cluster needs
-            none.
+        BadKey: What one of these flags names cannot be used.
     """
-    if flags.credentials is not None:
-        key = read_access_key(flags.credentials)
-        if not _is_sendable(key):
-            raise BadKey(f"{flags.credentials}: the key has characters that no key has")
-        return key, str(flags.credentials)
-    return next((each for each in _keys(environment, admin) if _is_sendable(each[0])), (None, ""))
+    from cli.connecting.credentials import NoKey, Profiles, region_of, variables_of
+    from runtime.objects.store import StoreRefused
+
+    profile = None if flags.credentials else vars(flags).get("profile")
+    profiles = Profiles(given := variables_of(environment))
+    region = vars(flags).get("region") or flag_value(admin, REGION.flag) or region_of(given)
+    try:
+        found = profiles.search(
+            "",
+            profile,
+            region or profiles.region(profile) or REGION.default,
+            is_aws=False,
+            file=flags.credentials,
+            root_files=root_key_files(environment, admin),
+        )
+    except NoKey as error:
+        return None, str(error)
+    except StoreRefused as error:
+        raise BadKey(str(error)) from None
+    return found, found.origin
 
 
-def key_variables(source: str, environment: Mapping[str, str]) -> list[str]:
-    """Return the variables that have led `find_key` to the key from `source`."""
-    files = (access_settings.ROOT_KEY_OUTPUT.variable, access_settings.ROOT_KEY_FILE.variable)
-    names = [source, *(name for name in files if environment.get(name) == source)]
-    if source == str(_shared_file(environment)):
-        profile = "AWS_PROFILE" if environment.get("AWS_PROFILE") else "AWS_DEFAULT_PROFILE"
-        names += [profile, "AWS_SHARED_CREDENTIALS_FILE"]
+def current_key(credentials: "Credentials") -> "AccessKey":
+    """Return the key to sign with now; a role's is renewed before it expires. Raises `NotAdmitted`."""
+    from runtime.objects.store import StoreRefused
+
+    try:
+        return credentials.key(time.monotonic())  # noqa: TID251
+    except StoreRefused as error:
+        raise NotAdmitted(str(error)) from None
+
+
+def key_variables(
+    flags: argparse.Namespace, admin: AdminTarget, environment: Mapping[str, str]
+) -> list[str]:
+    """Return the variables that have led `find_key` to the admin's key."""
+    source = admin.key_source
+    names = [source, *(e.variable for e in _ROOT_FILES if environment.get(e.variable) == source)]
+    if admin.credentials is not None and admin.credentials.is_renewable:  # it is a profile's
+        names.append("AWS_SHARED_CREDENTIALS_FILE")
+        if not vars(flags).get("profile"):
+            names.append("AWS_PROFILE" if environment.get("AWS_PROFILE") else "AWS_DEFAULT_PROFILE")
     return [name for name in names if environment.get(name)]
-
-
-def _shared_file(environment: Mapping[str, str]) -> Path:
-    shared = environment.get("AWS_SHARED_CREDENTIALS_FILE", "").strip()
-    return Path(shared) if shared else Path(environment.get("HOME", ""), ".aws", "credentials")
-
-
-def _is_sendable(key: KeyPair) -> bool:
-    text = key.key_id + key.secret + (key.token or "")
-    return bool(key.key_id and key.secret) and text.isascii() and text.isprintable()
-
-
-def _keys(
-    environment: Mapping[str, str], admin: ProcessEntry | None
-) -> Iterator[tuple[KeyPair, str]]:
-    def variable(name: str) -> str:
-        return environment.get(name, "").strip()
-
-    def pair(prefix: str, token: str = "") -> tuple[KeyPair, str]:
-        name, secret = f"{prefix}_ACCESS_KEY_ID", variable(f"{prefix}_SECRET_ACCESS_KEY")
-        return KeyPair(variable(name), secret, token or None), name
-
-    yield pair("AWS", variable("AWS_SESSION_TOKEN"))
-    # A generated key has replaced any that was given.
-    for setting in (access_settings.ROOT_KEY_OUTPUT, access_settings.ROOT_KEY_FILE):
-        if path := flag_value(admin, setting.flag) or variable(setting.variable):
-            with suppress(BadKey):
-                yield read_access_key(Path(path)), path
-    yield pair("QUORATE_ROOT")
-    profile = variable("AWS_PROFILE") or variable("AWS_DEFAULT_PROFILE")
-    if profile or variable("AWS_SHARED_CREDENTIALS_FILE"):
-        file = _shared_file(environment)
-        with suppress(BadKey):
-            yield read_access_key(file, profile or "default"), str(file)

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.base.messages import announce
-from cli.connecting.connection import AdminTarget, find_key, flag_value, key_variables
+from cli.connecting.connection import AdminTarget, current_key, find_key, flag_value, key_variables
 from cli.local.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
+from runtime.settings.flags import typed_only
 from runtime.settings.tls import CLUSTER_TLS, folder
 
 DATA_DIR: Final = ".quorate"
@@ -44,7 +45,10 @@ def add_data_dir(parser: argparse.ArgumentParser) -> None:
 
 
 def add_credentials(parser: argparse.ArgumentParser) -> argparse.Action:
-    """Add `--credentials`, which `find_key` reads."""
+    """Add and return `--credentials`. Also add `--profile`, unless the command has that for its endpoint."""
+    if "--profile" not in parser._option_string_actions:
+        text = "the profile in ~/.aws that signs, which may name a role"
+        typed_only(parser.add_argument("--profile", metavar="NAME", help=text))
     return parser.add_argument(
         "--credentials",
         type=Path,
@@ -113,7 +117,7 @@ def find_admin(
 
     Raises:
         ClusterFileError: No admin process was found.
-        BadKey: `--credentials` cannot be used.
+        BadKey: `--credentials` or `--profile` cannot be used.
     """
     address, cluster = _find_address(flags, environment)
     process = None if cluster is None else cluster.first("admin")
@@ -129,9 +133,9 @@ def _announce(
 ) -> None:
     place = f"the admin at {admin}" + f" ({flags.data_dir})" * is_local
     signer = "a caller without a key"
-    if admin.key is not None:
-        signer = f"...{admin.key.key_id[-4:]} ({admin.key_source})"
-    names = {*vars(flags).get("variables", ()), *key_variables(admin.key_source, environment)}
+    if admin.credentials is not None:
+        signer = f"...{current_key(admin.credentials).key_id[-4:]} ({admin.key_source})"
+    names = {*vars(flags).get("variables", ()), *key_variables(flags, admin, environment)}
     names.discard("QUORATE_ADMIN" if is_local else "QUORATE_DATA_DIR")  # the other one has won
     announce(argparse.Namespace(), place, signer, names, sys.stderr)
 

@@ -16,12 +16,12 @@ from cli.base.failures import CommandFailed
 from cli.base.messages import tell
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, connect
-from cli.client.credentials import region_of
 from cli.client.definitions import Members, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write
 from cli.client.tables import await_table, describe, has_items, time_to_live
 from cli.client.writing import Writer, delete_request, put_request
+from cli.connecting.credentials import region_of
 from cli.seeding.errors import SeedError
 from cli.seeding.existing import has_recovery, lacking, overwriting
 from cli.seeding.protection import Protection, protection_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.client.credentials import Profiles
+from cli.connecting.credentials import Profiles
 from tests.integration.moving.crashes import HOUR_S, run
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import Move

@@ -19,8 +19,8 @@ import pytest
 
 from cli.base.failures import CommandFailed
 from cli.client.choosing import announce_writes, endpoint_of
-from cli.client.credentials import Profiles, key_for_exports
-from cli.client.sdk_chain import SdkChain
+from cli.connecting.credentials import Profiles, key_for_exports, variables_of
+from cli.connecting.sdk_chain import SdkChain
 from datamodel.errors import UnrecognizedClientError
 from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
@@ -119,7 +119,7 @@ def aws():
 @pytest.fixture
 def without_sdk(monkeypatch):
     """Fail if the SDK is loaded, which would slow the start."""
-    monkeypatch.setitem(sys.modules, "cli.client.sdk_chain", None)
+    monkeypatch.setitem(sys.modules, "cli.connecting.sdk_chain", None)
 
 
 def write_keys(home, **key_ids):
@@ -173,11 +173,28 @@ def test_plain_keys_are_taken_in_their_order_without_the_sdk(aws, home, monkeypa
     assert signer(aws, client_of(aws, "plain")) == "AKIAPLAIN"
 
 
-def test_an_emulator_starts_no_chain_unless_its_flag_names_a_profile(aws, issuer, monkeypatch):
-    monkeypatch.setenv("AWS_PROFILE", "role")
-    assert signer(aws, client_of(aws, is_aws=False)) == "test"
-    assert not issuer.asked
+@pytest.mark.usefixtures("without_sdk")
+@pytest.mark.parametrize(
+    ("profile", "sts"),
+    [("signed-on", None), ("chained", None), ("role", ""), ("role", "https://sts.amazonaws.com")],
+)
+def test_a_variable_starts_no_chain_that_leads_to_aws_for_an_emulator(
+    aws, home, monkeypatch, profile, sts
+):
+    chained = f"[profile chained]\nrole_arn = {ROLE}\nsource_profile = signed-on\n"
+    (home / ".aws/config").write_text(CONFIG + chained)
+    monkeypatch.setenv("AWS_PROFILE", profile)
+    if sts is not None:
+        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", sts)
+    found = Profiles(variables_of(os.environ)).of_side("to", None, "eu-west-1", is_aws=False)
+    assert signer(aws, aws.endpoint(key=found)) == "test"
+    assert f"the profile {profile}: it may be meant for AWS" in found.origin
+
+
+def test_a_role_of_another_sts_is_assumed_by_flag_and_by_variable(aws, monkeypatch):
     assert signer(aws, client_of(aws, "role", is_aws=False)) == "ASIA1"
+    monkeypatch.setenv("AWS_PROFILE", "role")
+    assert signer(aws, client_of(aws, is_aws=False)) == "ASIA2"
 
 
 def test_the_region_is_the_flags_the_variables_or_the_profiles(home, monkeypatch):

@@ -9,9 +9,9 @@ import botocore.session
 import pytest
 
 from cli.base.failures import CommandFailed, Stopped
-from cli.client.aws_hosts import aws_region_of, streams_url_of
 from cli.client.endpoints import Endpoint
 from cli.client.transport import tls_context
+from cli.connecting.aws_hosts import aws_region_of, streams_url_of
 from datamodel import errors
 from runtime.aws_domains import aws_url
 from runtime.process.key_files import KeyPair

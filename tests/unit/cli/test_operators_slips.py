@@ -61,7 +61,7 @@ def test_a_change_says_first_where_as_whom_and_by_which_variables(
     monkeypatch.setenv("AWS_DEFAULT_PROFILE", "ops")
     monkeypatch.setenv("QUORATE_DATA_DIR", str(tmp_path))
     line = (
-        f"quorate: writing to the admin at {admin.address} as ...1234 ({file}); "
+        f"quorate: writing to the admin at {admin.address} as ...1234 (the profile ops); "
         "variables: AWS_DEFAULT_PROFILE, AWS_SHARED_CREDENTIALS_FILE, QUORATE_ADMIN\n"
     )
     for command in (

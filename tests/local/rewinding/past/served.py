@@ -6,6 +6,7 @@ import uuid
 from contextlib import redirect_stderr, redirect_stdout
 
 from cli.backups.past import Past
+from cli.connecting import credentials as commands_key
 from cli.connecting.connection import AdminTarget
 from cli.main import main
 from runtime.process.key_files import KeyPair
@@ -35,7 +36,12 @@ class Served:
         return self.server.new_user(f"u-{uuid.uuid4().hex[:8]}", *statements)
 
     def past(self, key=ROOT_KEY):
-        return Past(AdminTarget(self.server.admin_address, KeyPair(key.access_key, key.secret_key)))
+        return Past(
+            AdminTarget(
+                self.server.admin_address,
+                commands_key.Credentials.fixed(KeyPair(key.access_key, key.secret_key)),
+            )
+        )
 
     def quorate(self, command, *arguments, key=ROOT_KEY):
         file = self.server.folder / key.access_key

@@ -143,7 +143,7 @@ def test_where_commands_find_their_key(tmp_path):
 
     def found(credentials=None, **environment):
         key, _ = find_key(argparse.Namespace(credentials=credentials), environment, None)
-        return key and key.key_id
+        return key and key.key(0).key_id
 
     aws = {"AWS_ACCESS_KEY_ID": "aws", "AWS_SECRET_ACCESS_KEY": "s"}
     root = {"QUORATE_ROOT_ACCESS_KEY_ID": "root", "QUORATE_ROOT_SECRET_ACCESS_KEY": "s"}

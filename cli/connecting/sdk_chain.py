@@ -19,7 +19,7 @@ from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.endpoint_provider import EndpointProvider
 from botocore.exceptions import SSOError, TokenRetrievalError
 
-from cli.client.aws_hosts import is_at_aws
+from cli.connecting.aws_hosts import is_at_aws
 from runtime.objects.s3_service import S3Key
 from runtime.objects.store import StoreRefused
 

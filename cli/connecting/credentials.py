@@ -1,29 +1,34 @@
-"""Which key signs for one side of a copy, and how it is renewed in mid-run.
+"""Which key a command signs with, towards an endpoint or an admin, and how it is renewed in mid-run.
 
-A side takes the first of these:
+It is the first of these:
 
-1. the profile that its flag names;
-2. its own variables, `QUORATE_FROM_...` or `QUORATE_TO_...`;
-3. AWS's variables;
-4. `AWS_PROFILE`, `AWS_DEFAULT_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
-5. for an address that is not AWS's, the key `test`: emulators want a signature, and take any.
+1. the profile that a flag names;
+2. for a side of a copy, its own variables, `QUORATE_FROM_...` or `QUORATE_TO_...`;
+3. the file of `--credentials`;
+4. AWS's variables;
+5. the root key, if the command calls an admin or a local cluster;
+6. `AWS_PROFILE`, `AWS_DEFAULT_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
+7. for an endpoint that is not AWS's, the key `test`: emulators want a signature, and take any.
 
 Variables and plain keys are read here, since botocore is slow to import; all else is its job (`sdk_chain.py`). For
-another address than AWS's, only a flag starts the SDK's chain, so that an emulator never waits for a sign-on or for
-a metadata address. Failures are `StoreRefused`, as for the keys of S3, whose readers this module shares.
+another address than AWS's, a profile that no flag names may be meant for AWS. It starts the SDK's chain only if it
+leads STS away from AWS, so that an emulator never waits for AWS, a sign-on or a metadata address. Failures are
+`StoreRefused`, as for the keys of S3, whose readers this module shares.
 """
 
 import configparser
 import math
 import os
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
-from cli.client.aws_hosts import aws_region_of
+from cli.connecting.aws_hosts import aws_region_of
 from datamodel.signatures.signing import AccessKey
+from runtime.aws_domains import domains_of
 from runtime.objects.credentials import decode_text
 from runtime.objects.s3_service import (
     DEFAULT_REGION,
@@ -35,11 +40,14 @@ from runtime.objects.s3_service import (
     key_of_variables,
 )
 from runtime.objects.store import StoreRefused
+from runtime.process.key_files import BadKey, read_access_key
 
 RENEWAL_S: Final = 5.0
 """The least time between two searches for a new key. All threads fail at once, and a search may run a program."""
 _OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
 """The settings of a profile that win over its plain key in the SDK's chain."""
+_OF_AWS: Final = ("sso_session", "sso_start_url", "credential_source")
+"""The settings of a profile that need a sign-on or a metadata address."""
 HOST_SETTINGS: Final = (
     *("use_fips_endpoint", "use_dualstack_endpoint", "services"),
     *("endpoint_url", "endpoint_url_dynamodb", "endpoint_url_dynamodb_streams"),
@@ -48,6 +56,10 @@ HOST_SETTINGS: Final = (
 
 Load = Callable[[], Callable[[], AccessKey]]
 """Searches for a key, and returns a function for its current value. Both raise `StoreRefused`."""
+
+
+class NoKey(StoreRefused):
+    """No key was found for an address that is not AWS's, where none may be needed."""
 
 
 class Credentials:
@@ -133,7 +145,7 @@ class Profiles:
             name in settings or f"AWS_{name.upper()}" in self._given for name in HOST_SETTINGS
         ):
             return "", ""
-        from cli.client.sdk_chain import SdkChain
+        from cli.connecting.sdk_chain import SdkChain
 
         chain = SdkChain(
             profile, (self._keys_file, self._config_file), region, self._given, is_aws=True
@@ -150,34 +162,115 @@ class Profiles:
         region: str,
         *,
         is_aws: bool,
-        found: Credentials | None = None,
+        file: Path | None = None,
+        root_files: Sequence[str] | None = None,
     ) -> Credentials:
-        """Return the credentials of the side `from` or `to`. Raises `StoreRefused`, which says what to do.
+        """Return what `search` finds for an endpoint, or else the key `test`. Raises as that does."""
+        try:
+            return self.search(
+                side, profile, region, is_aws=is_aws, file=file, root_files=root_files
+            )
+        except NoKey as error:
+            return Credentials.fixed(S3Key("test", "test"), str(error))
 
-        The side is empty for a command with one endpoint, which has no variables of its own. A key that was `found`
-        in a local cluster or in `--credentials` takes the place of AWS's variables.
+    def search(
+        self,
+        side: str,
+        profile: str | None,
+        region: str,
+        *,
+        is_aws: bool,
+        file: Path | None = None,
+        root_files: Sequence[str] | None = None,
+    ) -> Credentials:
+        """Return the first credentials in the order of this module.
+
+        Args:
+            side: `from` or `to`; empty for a command that has no variables of its own.
+            profile: What a flag names.
+            region: The region whose STS is asked for a role.
+            is_aws: Whether the key is for AWS.
+            file: What `--credentials` names.
+            root_files: The files that may have the root key; None if no root key is to be used.
+
+        Raises:
+            NoKey: There is none, and the address is not AWS's.
+            StoreRefused: What the user has named cannot be used. The text says what to do.
+            BadKey: The same of `file`.
         """
         if profile:
             return self._of_profile(profile, region, is_aws=is_aws)
-        prefixes = [f"QUORATE_{side.upper()}_", "AWS_"] if side else ["AWS_"]
-        for prefix in prefixes:
-            if prefix == "AWS_" and found is not None:
-                return found
-            if key := key_of_variables(self._given, prefix):
-                return Credentials.fixed(key, f"{prefix}ACCESS_KEY_ID")
+        prefix = f"QUORATE_{side.upper()}_" if side else "AWS_"
+        if side and (found := self._of_variables(prefix)):
+            return found
+        if file is not None:
+            return _of_file(file)
+        root = None if root_files is None else self._of_root(root_files)
+        try:
+            found = self._of_variables("AWS_") or root
+        except StoreRefused as error:
+            if root_files is None:
+                raise
+            if (found := root) is None:  # the cluster may be open
+                raise NoKey(f"no key was found: {error}") from None
+        if found is not None:
+            return found
         if not is_aws:
-            with suppress(
-                StoreRefused
-            ):  # nobody has asked for the profile, and it may be meant for AWS
-                return self._of_keys_file(self._usual)
-            return Credentials.fixed(S3Key("test", "test"), "no key was found")
+            return self._of_usual_profile(side, region)
         try:
             return self._of_profile(None, region, is_aws=True)
         except StoreRefused as error:
             raise StoreRefused(
-                f"no key for AWS: give {flag_of(side, 'profile')}, or set {prefixes[0]}ACCESS_KEY_ID and its"
+                f"no key for AWS: give {flag_of(side, 'profile')}, or set {prefix}ACCESS_KEY_ID and its"
                 f" secret ({error})"
             ) from None
+
+    def _of_variables(self, prefix: str) -> Credentials | None:
+        key = key_of_variables(self._given, prefix)
+        return None if key is None else Credentials.fixed(key, f"{prefix}ACCESS_KEY_ID")
+
+    def _of_root(self, files: Sequence[str]) -> Credentials | None:
+        for file in files:
+            with suppress(BadKey):
+                return _of_file(Path(file))
+        with suppress(StoreRefused):
+            return self._of_variables("QUORATE_ROOT_")
+        return None
+
+    def _of_usual_profile(self, side: str, region: str) -> Credentials:
+        """Return the usual profile's credentials for another address than AWS's. Raises `NoKey`."""
+        name = self._usual
+        is_led_away = self._leads_away_from_aws(name, region)
+        try:
+            if is_led_away:
+                return self._of_profile(name, region, is_aws=False)
+            return self._of_keys_file(name)
+        except StoreRefused as error:
+            reason = str(error)
+        if not is_led_away and any(each in self._settings(name) for each in _OF_THE_SDK):
+            reason = f"it may be meant for AWS, so it is used only with {flag_of(side, 'profile')}"
+        elif profile_variable(self._given) not in self._given and not is_led_away:
+            raise NoKey("no key was found")
+        reason = reason.removeprefix(f"the profile {name}: ")
+        raise NoKey(f"no key was found in the profile {name}: {reason}")
+
+    def _leads_away_from_aws(self, name: str, region: str) -> bool:
+        """Whether a profile has another STS than AWS's, and needs neither a sign-on nor a metadata address."""
+        given, own = self._given, self._settings(name)
+        url = given.get("AWS_ENDPOINT_URL_STS") or given.get("AWS_ENDPOINT_URL")
+        url = url or own.get("endpoint_url", "")
+        with suppress(ValueError):
+            host = urlsplit(url).hostname or ""
+            if not own or not (host or "services" in own) or host.endswith(domains_of(region)):
+                return False
+        names = [name]
+        for each in names:  # which grows by the profiles from which roles are assumed
+            settings = self._settings(each)
+            if any(setting in settings for setting in _OF_AWS):
+                return False
+            if (source := settings.get("source_profile", each)) not in names:
+                names.append(source)
+        return True
 
     def of_exports(self) -> Credentials | None:
         """Return the SDK's credentials for a bucket of exports; None if an object store's own rules find a key."""
@@ -214,11 +307,11 @@ class Profiles:
                     raise  # a key with a mistake in it
                 if (profile or name != "default") and not settings:
                     raise StoreRefused(
-                        f"{error}; nor can that profile be read from {self._config_file}"
+                        f"the profile {name}: {error}; nor can that profile be read from {self._config_file}"
                     ) from None
             else:
                 return None
-        from cli.client.sdk_chain import SdkChain
+        from cli.connecting.sdk_chain import SdkChain
 
         files = (self._keys_file, self._config_file)
         origin = f"the profile {name}" if settings else "the AWS SDK's chain"
@@ -238,6 +331,15 @@ class Profiles:
     def _settings(self, name: str) -> dict[str, str]:
         headings = (f"profile {name}", f'profile "{name}"', *(["default"] * (name == "default")))
         return _section(self._config_file, *headings) | _section(self._keys_file, name)
+
+
+def _of_file(path: Path) -> Credentials:
+    """Return the default profile of a credentials file. Raises `BadKey`."""
+    key = read_access_key(path)
+    text = key.key_id + key.secret + (key.token or "")
+    if not (key.key_id and key.secret and text.isascii() and text.isprintable()):
+        raise BadKey(f"{path}: the key has characters that no key has")
+    return Credentials.fixed(key, str(path))
 
 
 class _ExportsKey:
