@@ -42,6 +42,7 @@ class UsageReader:
             month = parse_month(request.month) if request.month else month_of(now_s)
         except ValueError as error:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
+            return
         if (refusal := self._refusal(month, now_s)) is not None:
             await context.abort(*refusal)
         totals = Totals()
@@ -53,6 +54,7 @@ class UsageReader:
                 rows = totals.rows(request.tag_key, await self._history.usage.tags_of(month))
         except HistoryUnavailable as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"the history: {error}")
+            return
         answer = head = self._head(month, totals, now_s)
         tables = self._catalog.view.tables.values()
         living = {life_of(each) for each in tables if each.status != "DELETING"}
