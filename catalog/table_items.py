@@ -122,6 +122,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["strong"] = text(msgspec.json.encode(row.strong).decode())
     if row.former_global_ids:
         item["former_global_ids"] = {"L": [text(each) for each in row.former_global_ids]}
+    if row.is_warm_asked:
+        item["is_warm_asked"] = {"BOOL": True}
     if row.is_opened:
         item["is_opened"] = {"BOOL": True}
     if row.quarantine is not None:
@@ -220,6 +222,8 @@ def _global_index(index: GlobalIndex) -> Item:
             item[name] = number(value)
     for name in _INDEX_FLAGS:
         item[name] = {"BOOL": getattr(index, name)}
+    if index.is_warm_asked:
+        item["is_warm_asked"] = {"BOOL": True}
     if index.vector is not None:
         item |= {
             "vector_attribute": text(index.vector.attribute),
@@ -297,6 +301,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         quarantine=_parse_json(item, "quarantine", Quarantine),
         is_fenced="is_fenced" in item,
         is_opened="is_opened" in item,
+        is_warm_asked="is_warm_asked" in item,
         former_uuid=item["former_uuid"]["S"] if "former_uuid" in item else "",
         converts_to=integer_or(item, "converts_to", 0),
         converted_from=integer_or(item, "converted_from", 0),
@@ -343,6 +348,7 @@ def _parse_global_index(index: Mapping[str, Mapping[str, Any]]) -> GlobalIndex:
         decreases=integer(index, "decreases"),
         warm_read_units=integer(index, "warm_read_units"),
         warm_write_units=integer(index, "warm_write_units"),
+        is_warm_asked="is_warm_asked" in index,
         increased_ms=optional.get("increased_ms"),
         decreased_ms=optional.get("decreased_ms"),
         max_read_units=optional.get("max_read_units"),

@@ -124,7 +124,9 @@ def setting_names(source: TableDescription, attached: Attachments) -> list[str]:
         "tags": source.tags,
         "table class": source.table_class not in (None, "STANDARD"),
         "warm throughput": any(
-            each.warm_read_units > usual[0] or each.warm_write_units > usual[1]
+            each.is_warm_asked
+            or each.warm_read_units > usual[0]
+            or each.warm_write_units > usual[1]
             for each in parts
             for usual in [default_warm_units(each, source.billing_mode)]
         ),
@@ -155,6 +157,7 @@ def _warmed(new: _Part, old: Provisioned | None) -> _Part:
         new,
         warm_read_units=max(new.warm_read_units, old.warm_read_units),
         warm_write_units=max(new.warm_write_units, old.warm_write_units),
+        is_warm_asked=old.is_warm_asked,
     )
 
 

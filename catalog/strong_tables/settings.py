@@ -33,6 +33,7 @@ _THROUGHPUT: Final = (
     "max_write_units",
     "warm_read_units",
     "warm_write_units",
+    "is_warm_asked",
 )
 """The fields that say the throughput, in a table and in a global index alike."""
 

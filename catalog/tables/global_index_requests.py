@@ -211,6 +211,7 @@ def _with_warm_units(
         index,
         warm_read_units=least_read if read is None else read,
         warm_write_units=least_write if write is None else write,
+        is_warm_asked=(read, write) != (None, None),
     )
 
 

@@ -547,6 +547,7 @@ def _with_warm(warm: WarmThroughput, index: GlobalIndex) -> GlobalIndex:
         index,
         warm_read_units=index.warm_read_units if read is None else read,
         warm_write_units=index.warm_write_units if write is None else write,
+        is_warm_asked=True,
     )
 
 

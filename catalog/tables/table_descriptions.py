@@ -115,6 +115,7 @@ class TableDescription:
         deletion_protection: Whether DeleteTable is refused.
         max_read_units, max_write_units: On-demand limits, None where there is none.
         warm_read_units, warm_write_units: Warm throughput: the most that the table was ever prepared for.
+        is_warm_asked: Whether a client has asked for warm throughput. Rows from before this field say False.
         version: Grows with every change of the row.
         local_indexes: Local secondary indexes; an index's number is its place here, from 1.
         global_indexes: Global secondary indexes and vector indexes, in the order of their making.
@@ -190,6 +191,7 @@ class TableDescription:
     converted_from: int = 0
     keys_converted_ms: int | None = None
     former_uuid: str = ""
+    is_warm_asked: bool = False
 
     @property
     def is_copied(self) -> bool:
@@ -654,7 +656,7 @@ def initial_partitions(table: TableDescription, on_demand: int = 1) -> int:
     """Return the number of partitions that a table starts with.
 
     As many as the `quorate:partitions` tag says (checked when the table was validated); otherwise as many as
-    the provisioned throughput needs, or the warm throughput if more than the default was asked for.
+    the provisioned throughput needs, or the warm throughput if that was asked for or is above the default.
 
     Args:
         table: The table.
@@ -665,7 +667,8 @@ def initial_partitions(table: TableDescription, on_demand: int = 1) -> int:
         return min(max(int(tagged), 1), CREATE_PARTITIONS_MAX)
     read_units, write_units = table.warm_read_units, table.warm_write_units
     mode = table.billing_mode
-    if mode == "PAY_PER_REQUEST" and (read_units, write_units) == default_warm_units(table, mode):
+    is_default = (read_units, write_units) == default_warm_units(table, mode)
+    if mode == "PAY_PER_REQUEST" and is_default and not table.is_warm_asked:
         return on_demand
     needed = max(
         -(-read_units // PARTITION_READ_UNITS_MAX), -(-write_units // PARTITION_WRITE_UNITS_MAX)

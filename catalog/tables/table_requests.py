@@ -109,7 +109,10 @@ def new_table(
     )
     check_vector_indexes(table)
     warm_read, warm_write = _new_warm_units(request.WarmThroughput, table)
-    return replace(table, warm_read_units=warm_read, warm_write_units=warm_write)
+    is_asked = request.WarmThroughput not in (None, WarmThroughput())
+    return replace(
+        table, warm_read_units=warm_read, warm_write_units=warm_write, is_warm_asked=is_asked
+    )
 
 
 def _check_all_used(

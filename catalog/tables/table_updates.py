@@ -435,7 +435,7 @@ def _update_class(table_class: str, table: TableDescription, now_ms: int) -> Tab
 
 
 def _update_warm(warm: WarmThroughput, table: TableDescription) -> TableUpdate:
-    """Raise what the table says it is prepared for. Nothing enforces it and no partition is split for it, so it
+    """Raise what the table says it is prepared for. Partitions are split for it afterwards, and it
     holds at once; the service takes minutes, in which the table is ACTIVE and its warm throughput UPDATING.
     """
     asked = (
@@ -453,6 +453,7 @@ def _update_warm(warm: WarmThroughput, table: TableDescription) -> TableUpdate:
         table,
         warm_read_units=table.warm_read_units if read is None else read,
         warm_write_units=table.warm_write_units if write is None else write,
+        is_warm_asked=True,
     )
     return TableUpdate(changed, table, is_warming=True)
 

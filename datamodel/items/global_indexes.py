@@ -71,6 +71,7 @@ class GlobalIndex:
         max_read_units, max_write_units: On-demand limits, None where there is none.
         warm_read_units, warm_write_units: Warm throughput.
         vector: None unless it is a vector index.
+        is_warm_asked: Whether a client has asked for warm throughput, as in a table.
     """
 
     name: str
@@ -92,6 +93,7 @@ class GlobalIndex:
     warm_read_units: int = 0
     warm_write_units: int = 0
     vector: VectorSpec | None = None
+    is_warm_asked: bool = False
 
     @property
     def defined_attributes(self) -> tuple[KeyAttribute, ...]:

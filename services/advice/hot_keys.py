@@ -38,6 +38,25 @@ class KeyLoad(NamedTuple):
     total: float
 
 
+def has_hot_key(loads: Iterable[KeyLoad], minutes_s: Iterable[int]) -> bool:
+    """Whether the samples show a hot key within `RECENT_S` of one of these minutes.
+
+    In a table with many partitions, a key is also hot with a small share, if it takes half of a partition.
+    """
+    minutes = {each // 60 for each in minutes_s}
+    return any(
+        (_is_hot(each) or 2 * each.load >= PARTITION_READ_UNITS_MAX)
+        and not minutes.isdisjoint(
+            range((each.start_s - RECENT_S) // 60, (each.start_s + each.seconds + RECENT_S) // 60)
+        )
+        for each in loads
+    )
+
+
+def _is_hot(key: KeyLoad) -> bool:
+    return key.load >= max(LOAD_MIN, SHARE_MIN * key.total)
+
+
 def hot_partition_keys(
     table_name: str,
     index_name: str,
@@ -50,7 +69,7 @@ def hot_partition_keys(
     """One finding for each hot partition key. Its figures are those of the periods in which the key was hot."""
     hot: defaultdict[tuple[str, ...], list[KeyLoad]] = defaultdict(list)
     for each in loads:
-        if each.load >= max(LOAD_MIN, SHARE_MIN * each.total):
+        if _is_hot(each):
             hot[each.values].append(each)
     notable = [
         periods

@@ -18,6 +18,7 @@ from datamodel.plurals import counted
 from services.advice.commands import Commands, throughput
 from services.advice.coverage import LATE_S_MAX
 from services.advice.findings import Finding, moment, subject
+from services.advice.hot_keys import KeyLoad, has_hot_key
 from services.advice.replay import TARGET_PERCENT
 from services.advice.usage import PartUsage, Span, TableUsage
 
@@ -43,12 +44,16 @@ class Throttles:
         side: Reads or writes.
         cause: One of `THROTTLE_CAUSES`.
         events: Refused items by the first Unix second of their minute; not empty.
+        partitions: How many partitions the part has now; 0 if they are in the stretch cluster.
+        loads: The samples of its busiest keys.
     """
 
     index_name: str
     side: Side
     cause: str
     events: Mapping[int, float]
+    partitions: int = 0
+    loads: Sequence[KeyLoad] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +80,11 @@ def throttling(
         spare_units: Read and write units that the account's quota leaves for this table.
     """
     table, index_name = usage.table, throttles.index_name
-    if throttles.cause == KEY_RANGE:
+    is_of_keys = throttles.cause == KEY_RANGE and has_hot_key(throttles.loads, throttles.events)
+    if is_of_keys:
         remedy: tuple[str, str] | None = _for_hot_keys(table, throttles, keys, commands)
+    elif throttles.cause == KEY_RANGE:
+        remedy = _for_partitions(usage, throttles, commands)
     elif throttles.cause == PROVISIONED:
         remedy = _for_provisioned(usage, throttles, commands, spare_units)
     elif throttles.cause == OWN_MAXIMUM:
@@ -94,7 +102,6 @@ def throttling(
     if keys is not None and keys.names is None:
         reason += " The names of the keys need the permission cloudwatch:GetInsightRuleReport."
     throttled = subject(table.name, index_name)
-    is_of_keys = throttles.cause == KEY_RANGE
     yield Finding(
         kind="hot_keys" if is_of_keys else "throttled",
         is_urgent=usage.span.end_s - last_s <= RECENT_S,
@@ -128,6 +135,33 @@ def _for_hot_keys(
         contributor_insights_action="ENABLE",
     )
     return f"{said} The command switches Contributor Insights on, which name the keys.", command
+
+
+def _for_partitions(usage: TableUsage, throttles: Throttles, commands: Commands) -> tuple[str, str]:
+    """Advise more partitions, where no hot key is known. Warm throughput also ends a wait for growth on demand."""
+    table, is_read = usage.table, throttles.side == "read"
+    part, used = _part(usage, throttles.index_name)
+    most = PARTITION_READ_UNITS_MAX if is_read else PARTITION_WRITE_UNITS_MAX
+    said = f"A partition serves {most:,} {throttles.side} units a second"
+    if table.is_remote:
+        said += ". Ask the stretch cluster whether a key is hot."
+    else:
+        has = counted(throttles.partitions, "partition")
+        said += f", and it has {has}. No sample of that time shows a hot key."
+    warm = part.warm_read_units if is_read else part.warm_write_units
+    # A minute's mean hides a burst, so at least twice the present partitions are asked for.
+    needed = max(_wanted_units(used, throttles, 0), 2 * most * max(throttles.partitions, 1))
+    wanted = max(min(needed, usage.ceilings[not is_read]), warm)
+    if wanted > usage.ceilings[not is_read] or wanted <= most * throttles.partitions:
+        said += " Its quota allows no more warm throughput. The command shows the quotas."
+        return said, commands.quorate("quota", "list", name=table.name)
+    units = {f"{throttles.side.capitalize()}UnitsPerSecond": wanted}
+    if throttles.index_name:
+        command = commands.update_index(table.name, throttles.index_name, WarmThroughput=units)
+    else:
+        command = commands.update_table(table.name, warm_throughput=units)
+    said += f" Unless it was split since, run the command, which splits it for {wanted:,} units."
+    return said, command
 
 
 def _part(usage: TableUsage, index_name: str) -> tuple[Provisioned, PartUsage]:

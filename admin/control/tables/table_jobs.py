@@ -288,6 +288,7 @@ def index_partitions(table: TableDescription, index: GlobalIndex, on_demand: int
         write_units=index.write_units,
         warm_read_units=index.warm_read_units,
         warm_write_units=index.warm_write_units,
+        is_warm_asked=index.is_warm_asked,
     )
     needed = initial_partitions(of_index, on_demand)
     is_tagged = of_index.tags != table.tags

@@ -60,8 +60,7 @@ def test_every_command_works_when_pasted(tmp_path):
         assert {each["IndexName"] for each in indexes} == {"read", "added"}
         limits = table("capped")["OnDemandThroughput"]
         assert limits == {"MaxReadRequestUnits": 5, "MaxWriteRequestUnits": 16}
-        insights = db.describe_contributor_insights(TableName="orders", IndexName="read")
-        assert insights["ContributorInsightsStatus"] == "ENABLED"
+        assert scene.admin.catalog.view.tables["orders"].global_index("read").is_warm_asked
         with closing(scene.client("application-autoscaling")) as scaling:
             policies = scaling.describe_scaling_policies(ServiceNamespace="dynamodb")
         scaled = [each["ResourceId"] for each in policies["ScalingPolicies"]]

@@ -1,4 +1,4 @@
-"""Tables with a week of traffic, which together get every kind of advice."""
+"""Tables with a week of traffic, which together get every kind of advice that needs no samples of keys."""
 
 import time
 from collections.abc import Iterator
@@ -46,8 +46,8 @@ EXPECTED = {
     ("throttled", "capped", ""),
     ("throttled", "capped", "read"),
     ("throttled", "orders", ""),
-    ("hot_keys", "orders", "read"),
-    ("hot_keys", "-watched", ""),
+    ("throttled", "orders", "read"),
+    ("throttled", "-watched", ""),
 }
 """Kind, table and index of each finding."""
 

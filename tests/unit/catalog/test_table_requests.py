@@ -77,7 +77,7 @@ def test_a_provisioned_table_with_a_sort_key(mode):
         ({"WarmThroughput": {"ReadUnitsPerSecond": 12_001}}, 5),
         ({"WarmThroughput": {"WriteUnitsPerSecond": 8_000}}, 8),
         ({"WarmThroughput": {}}, 1),
-        ({"WarmThroughput": {"ReadUnitsPerSecond": 12_000, "WriteUnitsPerSecond": 4_000}}, 1),
+        ({"WarmThroughput": {"ReadUnitsPerSecond": 12_000, "WriteUnitsPerSecond": 4_000}}, 4),
         ({"BillingMode": "PROVISIONED", "ProvisionedThroughput": UNITS}, 1),
         (
             {

@@ -143,14 +143,17 @@ def test_deletion_protection_and_class():
 
 def test_warm_throughput_as_it_is():
     update_ = update(ON_DEMAND, WarmThroughput={"ReadUnitsPerSecond": 12_000})
-    assert update_.table is ON_DEMAND
+    assert update_.table == replace(ON_DEMAND, is_warm_asked=True, version=ON_DEMAND.version + 1)
+    asked = update_.table
+    update_ = update(asked, WarmThroughput={"ReadUnitsPerSecond": 12_000})
+    assert update_.table is asked
     assert update_.is_warming, "the service says so all the same"
 
 
 def test_warm_throughput_is_raised_member_by_member():
     update_ = update(ON_DEMAND, WarmThroughput={"WriteUnitsPerSecond": 5_000})
     assert update_.table == replace(
-        ON_DEMAND, warm_write_units=5_000, version=ON_DEMAND.version + 1
+        ON_DEMAND, warm_write_units=5_000, is_warm_asked=True, version=ON_DEMAND.version + 1
     )
     assert (update_.shown, update_.is_warming) == (ON_DEMAND, True)
 

@@ -29,7 +29,7 @@ from services.advice.commands import Commands
 from services.advice.costs import LEFT_OUT, table_costs
 from services.advice.coverage import Coverage, coverage, searched
 from services.advice.findings import Finding
-from services.advice.hot_keys import hot_partition_keys
+from services.advice.hot_keys import KeyLoad, hot_partition_keys
 from services.advice.nodes import node_findings
 from services.advice.prices import BadPrices, PriceList, read_prices, shipped_text
 from services.advice.usage import Span, TableUsage
@@ -175,15 +175,15 @@ class Advisor:
                 findings = list(node_findings(headroom, commands))
             else:
                 usage = await reader.usage(subject, covered.span)
-                findings = []
+                # The keys and the writes of the audit trail are the cluster's own.
+                is_clients = subject.name != self._audit_table
+                findings, loads = [], await _key_loads(keys, usage) if is_clients else {}
                 if not is_stretch:
                     costs = table_costs(usage, prices)
                     answer.tables.append(table_message(usage, costs))
-                    findings += await reader.findings(usage, costs, prices)
-                if (
-                    subject.name != self._audit_table
-                ):  # its keys and its writes are the cluster's own
-                    findings += await self._hot_keys(keys, usage, commands)
+                    findings += await reader.findings(usage, costs, prices, loads)
+                if is_clients:
+                    findings += self._hot_keys(subject, loads, commands)
                     if not covered.doubt:
                         findings += await reader.unused(usage, asked)
             answer.findings.extend(admin_pb2.Finding(**asdict(each)) for each in findings)
@@ -196,21 +196,17 @@ class Advisor:
             answer.tables_left = sum(each.startswith(_TABLE) for each in subjects if each > last)
         return answer
 
-    async def _hot_keys(
-        self, reader: KeyLoadReader, usage: TableUsage, commands: Commands
+    def _hot_keys(
+        self, table: TableDescription, loads: Mapping[str, list[KeyLoad]], commands: Commands
     ) -> list[Finding]:
-        table, found = usage.table, list[Finding]()
         now_s, shows_keys = self._wall_clock(), self._may_read_hot_keys() and not table.key_refusal
-        for part in usage.parts:
-            index = table.global_index(part.index_name)
-            number = 0 if index is None else index.number
-            loads = await reader.present(table, number)
-            if part.reads.consumed or part.writes.consumed:
-                loads += await reader.stored(table, number, usage.span.start_s)
-            found += hot_partition_keys(
-                table.name, part.index_name, loads, now_s, commands, shows_keys=shows_keys
+        return [
+            finding
+            for index_name, of_part in loads.items()
+            for finding in hot_partition_keys(
+                table.name, index_name, of_part, now_s, commands, shows_keys=shows_keys
             )
-        return found
+        ]
 
     async def _coverage(self, asked: Span) -> Coverage:
         span = searched(asked)
@@ -221,6 +217,18 @@ class Advisor:
 
         by_admins_s = await recorded_s(Series(DYNAMODB, "AccountMaxReads"))
         return coverage(asked, by_admins_s, await recorded_s(Series(CLUSTER, "Requests")))
+
+
+async def _key_loads(reader: KeyLoadReader, usage: TableUsage) -> dict[str, list[KeyLoad]]:
+    """Return the samples of keys of a table, under the empty name, and of each of its global indexes."""
+    table, loads = usage.table, {}
+    for part in usage.parts:
+        index = table.global_index(part.index_name)
+        number = 0 if index is None else index.number
+        loads[part.index_name] = await reader.present(table, number)
+        if part.reads.consumed or part.writes.consumed:
+            loads[part.index_name] += await reader.stored(table, number, usage.span.start_s)
+    return loads
 
 
 def _head(

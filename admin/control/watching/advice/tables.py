@@ -20,6 +20,7 @@ from services.advice import problems
 from services.advice.commands import Commands
 from services.advice.costs import Cost
 from services.advice.findings import Finding
+from services.advice.hot_keys import KeyLoad
 from services.advice.prices import PriceList
 from services.advice.problems import THROTTLE_CAUSES, ThrottledKeys, Throttles
 from services.advice.replay import Capacity
@@ -113,16 +114,26 @@ class TableReader:
         return capacity("read"), capacity("write")
 
     async def findings(
-        self, usage: TableUsage, costs: Sequence[Cost], prices: PriceList
+        self,
+        usage: TableUsage,
+        costs: Sequence[Cost],
+        prices: PriceList,
+        loads: Mapping[str, Sequence[KeyLoad]],
     ) -> list[Finding]:
-        """Throttles, large items and savings. A table that throttles is not told how to pay less."""
+        """Throttles, large items and savings. A table that throttles is not told how to pay less.
+
+        `loads` has the samples of keys by the name of their index, which is empty for the table itself.
+        """
         table, found = usage.table, list[Finding]()
         tables, quotas = self._view.tables.values(), quotas_in(self._view)
         reads, writes = (spare_units(table, side, tables, quotas) for side in _SIDES)
         spare = reads, writes
         if any(side.consumed for side in usage.sides):
             for part, side in product(usage.parts, _SIDES):
-                for each in await self._throttles(table, part.index_name, side, usage.span):
+                name = part.index_name
+                for each in await self._throttles(
+                    table, name, side, usage.span, loads.get(name, ())
+                ):
                     keys = await self._keys(table, each)
                     found += problems.throttling(usage, each, keys, self._commands, spare)
         if not found:
@@ -136,7 +147,7 @@ class TableReader:
         return found
 
     async def _throttles(
-        self, table: TableDescription, index: str, side: Side, span: Span
+        self, table: TableDescription, index: str, side: Side, span: Span, loads: Sequence[KeyLoad]
     ) -> list[Throttles]:
         async def events(cause: str) -> dict[int, float]:
             name = f"{side.capitalize()}{cause}ThrottleEvents"
@@ -148,7 +159,14 @@ class TableReader:
         if not await events(""):
             return []
         by_cause = {cause: await events(cause) for cause in THROTTLE_CAUSES}
-        return [Throttles(index, side, cause, each) for cause, each in by_cause.items() if each]
+        found = table.global_index(index)
+        rows = self._view.partitions(table.table_id, 0 if found is None else found.number)
+        partitions = 0 if table.is_remote else len(rows)
+        return [
+            Throttles(index, side, cause, each, partitions, loads)
+            for cause, each in by_cause.items()
+            if each
+        ]
 
     async def _keys(self, table: TableDescription, throttles: Throttles) -> ThrottledKeys | None:
         """Return the most throttled keys of the last day of the throttles."""

@@ -14,6 +14,7 @@ from services.advice.commands import Commands
 from services.advice.costs import INFREQUENT_ACCESS, STANDARD, table_costs
 from services.advice.coverage import Coverage, coverage
 from services.advice.findings import money
+from services.advice.hot_keys import KeyLoad
 from services.advice.nodes import headroom, node_findings
 from services.advice.prices import read_prices, shipped_text
 from services.advice.replay import USUAL_SCALING
@@ -121,6 +122,45 @@ def test_throttles_are_forgotten_once_capacity_was_raised_enough():
     assert advised(FIXED) == advised(replace(raised, write_units=12)) == [thirty]
     assert advised(replace(raised, write_units=30)) == advised(TABLE) == []
     assert advised(FIXED, spare=(0, 29)) == ["--billing-mode=PAY_PER_REQUEST"]
+
+
+@pytest.mark.parametrize(
+    ("sample", "is_hot"),
+    [
+        (None, False),
+        ((START, 600, 3000), True),
+        ((START, 599, 3000), False),
+        ((START, 1500, 30_000), True),
+        ((START, 1499, 30_000), False),
+        ((START + 180, 600, 3000), True),
+        ((START + 240, 600, 3000), False),
+        ((START - 180, 600, 3000), True),
+        ((START - 240, 600, 3000), False),
+    ],
+)
+def test_keys_are_blamed_only_if_a_sample_of_that_time_shows_a_hot_one(sample, is_hot):
+    loads = [KeyLoad(("k",), sample[0], 60, *sample[1:])] if sample else []
+    events = problems.Throttles("", "write", problems.KEY_RANGE, {START: 60}, 1, loads)
+    usage = usage_of([100] * 10, replace(TABLE, warm_write_units=4000))
+    (found,) = problems.throttling(usage, events, None, COMMANDS, SPARE)
+    assert (found.kind, "Hot keys" in found.title) == (
+        "hot_keys" if is_hot else "throttled",
+        is_hot,
+    )
+    if not is_hot:
+        assert "it has 1 partition." in found.reason
+        assert shlex.split(found.command)[4] == '--warm-throughput={"WriteUnitsPerSecond":4000}'
+
+
+def test_partitions_are_doubled_as_far_as_the_quota_allows():
+    def advised(partitions):
+        events = problems.Throttles("", "write", problems.KEY_RANGE, {START: 60}, partitions)
+        (found,) = problems.throttling(usage_of([100] * 10), events, None, COMMANDS, SPARE)
+        return found.command
+
+    assert '"WriteUnitsPerSecond":8000' in advised(4)
+    assert '"WriteUnitsPerSecond":40000' in advised(39)
+    assert advised(40).startswith("quorate quota list")
 
 
 def test_unused_needs_all_of_the_days():
