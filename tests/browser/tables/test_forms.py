@@ -264,7 +264,7 @@ def test_a_new_table_shows_no_metrics_of_a_deleted_one(context):
         for span in ("Last hour", "Last week"):
             field(page, "Time").select_option(label=span)
             expect(latency).to_have_accessible_name(re.compile("DeleteItem"))
-            expect(latency).not_to_have_accessible_name(re.compile("PutItem"), timeout=1)
+            assert "PutItem" not in latency.get_attribute("aria-label")
 
 
 def test_types_change_and_bytes_are_read_without_loss(console):
