@@ -58,7 +58,7 @@ class Compaction:
         """Read the held entries after `index`; see `HeldLog.read`."""
         self._host.held.read(self.chain, index, on_read)
 
-    def checkpoint(self, checkpoint: Checkpoint) -> None:
+    def checkpoint(self, checkpoint: Checkpoint, *, has_slack: bool = True) -> None:
         """Record a checkpoint, and cut the journal as far as is possible now."""
         chain, settings = self.chain, self._host.settings
         journal = chain.journal
@@ -66,9 +66,8 @@ class Compaction:
         first = chain.files[-1].last_index if chain.files else journal.first_index
         if chain.writing is None:
             needed, required = self._needed_index, chain.required_index
-            wanted = journal.keep_from(
-                checkpoint.index, settings.log_slack_entries, settings.log_slack_bytes, needed
-            )
+            slack = settings.log_slack_entries if has_slack else 0
+            wanted = journal.keep_from(checkpoint.index, slack, settings.log_slack_bytes, needed)
             start = max(first, min(chain.floor, required))
             if max(needed, start) >= wanted or not self._hold(
                 start, checkpoint.index, is_required=required < wanted
@@ -77,6 +76,13 @@ class Compaction:
         assert not chain.files or chain.files[-1].last_index == first
         journal.set_checkpoint(checkpoint, first)
         self.wake()
+
+    def drop_slack(self) -> int:
+        """Drop all that is checkpointed and that nobody needs. Return the index up to which no command is left."""
+        journal = self.chain.journal
+        self.checkpoint(journal.checkpoint, has_slack=False)
+        journal.blank_first()
+        return self.chain.base_index
 
     def _hold(self, start: int, end: int, *, is_required: bool) -> bool:
         """Begin to write the entries after `start`, up to `end` or a full file. False if there is no room."""

@@ -387,6 +387,12 @@ class RaftGroup(Group, Protocol):
         group. Entries below the checkpoint may be given up at any time all the same (`held_log.py`).
         """
 
+    def drop_slack(self) -> int:
+        """Drop the checkpointed entries that stay only in case a follower lags. What one is known to need stays.
+
+        Returns the index up to which no entry is left, once the node's log has replaced its segments.
+        """
+
     def require_log(self, index: LogIndex | None) -> None:
         """Like `hold_log`, but the entries stay whatever room there is, unless they become unreadable.
 

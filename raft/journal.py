@@ -267,6 +267,12 @@ class GroupJournal(list[Entry]):
         del self[:position]
         self._find_ends()
 
+    def blank_first(self) -> None:
+        """Forget the command of the entry that the log stands on. Only its index and term are ever read."""
+        command, index, term = self[0]
+        self[0] = (SENTINEL_COMMAND, index, term)
+        self.log_bytes += len(SENTINEL_COMMAND) - len(command)
+
     def set_checkpoint(self, checkpoint: Checkpoint, first_index: int) -> None:
         """Record a checkpoint that is durable in the engine, and drop the entries below `first_index`."""
         self.checkpoint = checkpoint

@@ -391,6 +391,14 @@ class Replica:
         """Keep the entries after `index` for `read_applied`; None: no longer."""
         self.guard.compaction.owner_index = NO_LIMIT if index is None else index
 
+    def drop_slack(self) -> int:
+        """Drop the checkpointed entries that nobody needs; return the index up to which all are gone."""
+        if self.is_failed:
+            return 0
+        if self._core.is_leader:
+            self.guard.find_common_index()
+        return self.guard.compaction.drop_slack()
+
     def require_log(self, index: LogIndex | None) -> None:
         """Keep the entries after `index` whatever room there is; None: no longer."""
         self.guard.compaction.chain.required_index = NO_LIMIT if index is None else index
