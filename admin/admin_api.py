@@ -22,6 +22,7 @@ from admin.control.diagnosis.bundle import gather_parts
 from admin.control.diagnosis.service import bounded_timeout_s, diagnose
 from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
+from admin.control.erasures.service import ErasureService
 from admin.control.features import AdminContext
 from admin.control.key_conversion.service import KeyConversionService
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
@@ -116,6 +117,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         deletion_pause_s: Callable[[], float] = float,
         store_replacement: StoreReplacement | None = None,
         key_conversion: KeyConversionService | None = None,
+        erasures: ErasureService | None = None,
     ) -> None:
         """Create the service.
 
@@ -129,6 +131,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         self.cluster_backups = cluster_backups
         self.encryption = encryption
         self._key_conversion = key_conversion
+        self._erasures = erasures
         self.triggers = triggers
         self.advisor = advisor
         self._usage = usage
@@ -491,6 +494,20 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         """Begin or give up the key conversion of a table."""
         assert self._key_conversion is not None, "every admin process has one"
         return await self._key_conversion.convert(request, context)
+
+    async def Erase(  # noqa: N802
+        self, request: admin_pb2.EraseRequest, context: Any
+    ) -> admin_pb2.EraseResponse:
+        """Record an erasure."""
+        assert self._erasures is not None, "every admin process has one"
+        return await self._erasures.erase(request, context)
+
+    async def DescribeErasures(  # noqa: N802
+        self, request: admin_pb2.DescribeErasuresRequest, context: Any
+    ) -> admin_pb2.Erasures:
+        """Say how far a table's erasures are, and what still holds their items."""
+        assert self._erasures is not None, "every admin process has one"
+        return await self._erasures.describe(request, context)
 
     async def DescribeTriggers(  # noqa: N802
         self, request: admin_pb2.DescribeTriggersRequest, context: Any

@@ -22,6 +22,9 @@ from admin.control.console.views import Views
 from admin.control.diagnosis.inspections import open_inspection
 from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
+from admin.control.erasures.composition import ErasuresFeature
+from admin.control.erasures.eraser import Retentions
+from admin.control.erasures.holders import Records
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, JobMetrics, JobRunner, merge_handlers
 from admin.control.key_conversion.composition import KeyConversionFeature
@@ -302,6 +305,14 @@ class Admin:
             verify_rate_bytes=options.backup_verify_rate_bytes,
             is_stretch=bool(options.stretch_regions),
         )
+        self._erasures = ErasuresFeature(
+            context,
+            tables.partitions,
+            self.backups,
+            Retentions(options.stream_retention_s, options.region_deletion_retention_s),
+            Records(options.history_days, options.audit.destination),
+            self._item_reads(options).require,
+        )
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
@@ -329,6 +340,7 @@ class Admin:
                 context, tables, options.stretch_regions, is_one_process=options.is_one_process
             ),
             KeyConversionFeature(context, tables.partitions),
+            self._erasures,
             store_identity,
             self.backups,
             self._cluster_backups,
@@ -364,6 +376,7 @@ class Admin:
             cluster_backups=self._cluster_backups,
             encryption=self.encryption,
             key_conversion=KeyConversionService(context),
+            erasures=self._erasures.service,
             triggers=self.triggers,
             replicas=self.replicas,
             advisor=self._advisor(options, platform),
@@ -379,9 +392,12 @@ class Admin:
             ),
         )
 
-    def _past_reads(self, options: Options, platform: Platform) -> PastReads:
+    def _item_reads(self, options: Options) -> ItemReads:
         flag, view = options.triggers.key_permissions, self.catalog.view
-        reads = ItemReads(self.gate, view, flag, options.region, options.account_id)
+        return ItemReads(self.gate, view, flag, options.region, options.account_id)
+
+    def _past_reads(self, options: Options, platform: Platform) -> PastReads:
+        reads = self._item_reads(options)
         return PastReads(
             self.catalog, self.backups.cuts, self.backups.moments, reads.require, platform.now
         )

@@ -19,7 +19,7 @@ from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow
 from catalog.backups.verifications import VerificationRow
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from catalog.dax.rows import AttributeListRow, DaxConfiguration, DaxNodeRow, KeySchemaRow
-from catalog.erasures.rows import ErasureRow
+from catalog.erasures.rows import ErasureRow, ProgressRow
 from catalog.identities.rows import (
     AccessKey,
     Founding,
@@ -133,6 +133,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     InsightRow: Fate("Contributor Insights", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     ErasureRow: Fate("records of erasures", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
     Quotas: Fate("quotas", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
+    ProgressRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     # Identities
     User: Fate("users", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     Group: Fate("groups", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
@@ -200,7 +201,7 @@ IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
             *(TableRow, StreamRow, ResourcePolicyRow, ArchiveRow, InsightRow, DestinationRow),
         ),
         InConversion.FOLLOWS: (MappingRow, TriggerState),
-        InConversion.MADE_ANEW: (PartitionRow, TableKeysRow, JobRow),
+        InConversion.MADE_ANEW: (PartitionRow, TableKeysRow, JobRow, ProgressRow),
         InConversion.KEEPS_OLD_ID: (
             *(BackupRow, ClusterBackupRow, VerificationRow, RestoreRow, RestoreOrderRow),
             *(ExportRow, ImportRow, BulkRow, KeySchemaRow),

@@ -20,6 +20,7 @@ from catalog.tables.table_descriptions import (
     TableStatus,
     TimeToLive,
 )
+from datamodel.items.erased_keys import ErasureRule
 from datamodel.items.global_indexes import GlobalIndex, IndexStatus
 from datamodel.items.key_encoding import KeySchema
 from datamodel.items.local_indexes import LocalIndex, ProjectionType
@@ -140,6 +141,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["converts_to"] = number(row.converts_to)
     if row.converted_from:
         item["converted_from"] = number(row.converted_from)
+    if row.erasing:
+        item["erasing"] = text(msgspec.json.encode(row.erasing).decode())
     if row.key_schema.secret or row.converts_to:
         # A router without the secret would look for items in the wrong places.
         item["format"] = number(4)
@@ -302,6 +305,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         is_fenced="is_fenced" in item,
         is_opened="is_opened" in item,
         is_warm_asked="is_warm_asked" in item,
+        erasing=_parse_erasing(item["erasing"]["S"]) if "erasing" in item else (),
         former_uuid=item["former_uuid"]["S"] if "former_uuid" in item else "",
         converts_to=integer_or(item, "converts_to", 0),
         converted_from=integer_or(item, "converted_from", 0),
@@ -366,6 +370,10 @@ def _parse_vector(index: Mapping[str, Mapping[str, Any]]) -> VectorSpec:
 
 def _parse_stream_setting(stream: Mapping[str, Mapping[str, Any]]) -> StreamSetting:
     return StreamSetting(stream["label"]["S"], cast("StreamView", stream["view"]["S"]))
+
+
+def _parse_erasing(stored: str) -> tuple[ErasureRule, ...]:
+    return msgspec.json.decode(stored, type=tuple[ErasureRule, ...])
 
 
 def _parse_time_to_live(live: Mapping[str, Mapping[str, Any]]) -> TimeToLive:

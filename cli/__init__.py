@@ -18,6 +18,7 @@
     benchmarking/  `quorate bench`
     copying/       `quorate copy`, `compare` and `switch`
     items/         `quorate items`
+    erasing/       `quorate erase`
     rewinding/     `quorate rewind` and `history`
     diagnosing/    `quorate doctor`
     regions/       `quorate regions`

@@ -69,6 +69,7 @@ _BY_TASK: dict[str, dict[str, _Adder]] = {
     },
     "work on items": {
         "items": _from("items.parser", "add_items"),
+        "erase": _from("erasing.parser", "add_erase"),
         "rewind": _from("rewinding.parser", "add_rewind"),
         "history": _from("rewinding.history.parser", "add_history"),
         "sql": _from("analytics.parser", "add_sql"),

@@ -32,6 +32,7 @@ from storagenode.assembly.features import (
     Feature,
     GlobalIndexes,
     GlobalTables,
+    ItemErasures,
     RegionRepairs,
     Repair,
     Stamps,
@@ -130,6 +131,7 @@ class StorageNode:
             health,
             self._encryption,
             Conversions(core, self._indexes.feeder),
+            ItemErasures(core, self._indexes.feeder, global_tables.sender),
         )
         for feature in self._features if options.is_in_service else ():
             core.node.consumers.join(*feature.consumers())

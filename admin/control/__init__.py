@@ -11,6 +11,7 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     strong_tables/     global tables with strong consistency
     key_conversion/    gives tables with plain keys a secret
     conversions/       the copy of a serving table, which those two share
+    erasures/          deletes what `quorate erase` has recorded, and reports on it
     scaling/           auto scaling
     quotas/            `quorate quota`, and the bytes of prefixes
     alarms/            CloudWatch alarms

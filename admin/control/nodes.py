@@ -350,6 +350,17 @@ class StorageNodes:
         )
         return answer
 
+    async def purge_table(
+        self, node: NodeRow, table_id: int, token: bytes
+    ) -> control_pb2.PurgeTableResponse:
+        """Have a node rewrite the files that have held a table's deleted items, and return how far it is."""
+        stub = self._keys_stub(node)
+        request = control_pb2.PurgeTableRequest(table_id=table_id, token=token)
+        answer: control_pb2.PurgeTableResponse = await self._call(
+            lambda: stub.PurgeTable(request, timeout=CALL_TIMEOUT_S)
+        )
+        return answer
+
     def _keys_stub(self, node: NodeRow) -> control_pb2_grpc.StorageKeysStub:
         self._stub(node)  # opens the channel
         return control_pb2_grpc.StorageKeysStub(self._channels[node.grpc, ()])  # type: ignore[no-untyped-call]

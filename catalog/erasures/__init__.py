@@ -1,4 +1,4 @@
 """Erasures: the records of what `quorate erase` has erased, which outlive the items and their table.
 
-Read first: `rows.py`.
+Read `rows.py` first, then `sharing.py`: what a table's row has of them, for its partitions and its other regions.
 """

@@ -26,6 +26,10 @@ class ErasureRow:
         at_us: Writes up to this time are erased. It begins as the time of the request, and is raised to when this
             cluster has deleted the last item. So no later state of the table has one, and of two copies of a
             record the one with the later time holds.
+        asked_us: The time of the request.
+        regions: The regions that had the table then.
+        cuts: By region, the time after which none of its writes builds on an erased item. Its writes up to then
+            are deleted from the live table.
     """
 
     table_name: str
@@ -33,6 +37,49 @@ class ErasureRow:
     keys: ErasedKeys
     at_us: int
     version: int = 1
+    asked_us: int = 0
+    regions: tuple[str, ...] = ()
+    cuts: tuple[tuple[str, int], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ProgressRow:
+    """How far this cluster has carried out an erasure. A record without such a row is carried out anew.
+
+    Attributes:
+        table_name, erasure_id: The record's.
+        table_id: The id that the table had last; 0 if it cannot have had an erased item.
+        rule: A digest of the rule and the table's id under which the table is being swept.
+        after: The hash up to which that is done. A whole key would show a sort key.
+        is_swept: Whether no erased item is left under that rule, in the table or in its indexes.
+        deletes: Whether the sweep may delete. It is set before the first deletion, so that `at_us` is raised.
+        deleted: Items that were deleted. Those just before a change of admins may be missing.
+        is_sent: Whether it is swept under all regions' cuts, and the other regions have its deletions.
+        is_settled: Whether that holds for every region.
+        purge_us: When the disks are to be rewritten next; 0: never.
+        is_purged: Whether they were rewritten since the last deletion, if there was one.
+        reason: What it waits for, as a phrase for people.
+    """
+
+    table_name: str
+    erasure_id: str
+    table_id: int = 0
+    rule: str = ""
+    after: bytes = b""
+    is_swept: bool = False
+    deletes: bool = False
+    deleted: int = 0
+    is_sent: bool = False
+    is_settled: bool = False
+    purge_us: int = 0
+    is_purged: bool = True
+    reason: str = ""
+    version: int = 1
+
+
+def row_name(row: ErasureRow | ProgressRow) -> str:
+    """Return the sort key of an erasure's rows."""
+    return rows_prefix(row.table_name) + row.erasure_id
 
 
 def rows_prefix(table_name: str) -> str:
@@ -55,6 +102,5 @@ def erases_item(
     return erases_key(later, open_item(body, (partition_name,))[partition_name], written_us)
 
 
-ERASURE_ROWS: Final = json_row_kind(
-    "erasure", ErasureRow, lambda row: rows_prefix(row.table_name) + row.erasure_id
-)
+ERASURE_ROWS: Final = json_row_kind("erasure", ErasureRow, row_name)
+PROGRESS_ROWS: Final = json_row_kind("erasure_progress", ProgressRow, row_name)

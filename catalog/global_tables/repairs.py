@@ -14,13 +14,12 @@ from hashlib import blake2b
 from typing import Final
 
 from catalog.global_tables.members import State, members_of
-from catalog.global_tables.shared_settings import merged, with_settings
+from catalog.global_tables.shared_settings import HORIZON, merged, with_settings
 from catalog.regions import Replication, SharedSetting
 from catalog.tables.table_descriptions import TableDescription
 
 _REQUEST: Final = "repair@"
 _HANDOVER: Final = ":leaving"
-_HORIZON: Final = "horizon"
 _ADMIT: Final = "admit@"
 _LOSS: Final = "loss@"
 
@@ -104,7 +103,7 @@ def last_request_ms(replication: Replication) -> int:
 
 def horizon_us(replication: Replication) -> int:
     """Return the time up to which any member may have forgotten deletions; 0 if none has."""
-    return int(replication.setting(_HORIZON) or 0)
+    return int(replication.setting(HORIZON) or 0)
 
 
 def with_horizon(table: TableDescription, upto_ms: int) -> TableDescription:
@@ -113,6 +112,6 @@ def with_horizon(table: TableDescription, upto_ms: int) -> TableDescription:
     if replication is None or upto_ms * 1000 <= horizon_us(replication):
         return table
     # The setting's time is its value, so the latest horizon wins in every region.
-    entry = SharedSetting(_HORIZON, str(upto_ms * 1000), upto_ms, "")
+    entry = SharedSetting(HORIZON, str(upto_ms * 1000), upto_ms, "")
     advanced = replace(replication, settings=merged(replication.settings, [entry]))
     return replace(table, replication=advanced, rules_version=table.rules_version + 1)

@@ -359,6 +359,7 @@ def replica_of(
         converted_from=0,
         keys_converted_ms=None,
         former_uuid="",
+        erasing=(),  # each region makes its own rules of the shared records
         quarantine=None,  # only the recovered region has the job that ends it
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )

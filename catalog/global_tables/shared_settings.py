@@ -16,6 +16,7 @@ them (`aligned`), indexes as soon as the one that is in the way is gone. Where s
     unprotected@<region>     that replica's TableId while it may be disassociated (`disassociation`)
     restarted@<region>       that region has asked for the others' settings (`restarts`)
     changes@<region>         that region's last changes of indexes, billing mode and time to live (`conflicts`)
+    erasure:<id>             an erasure's record, and with @<region> how far that is (`catalog.erasures.sharing`)
     <setting>@<region>       of that region's replica alone; null: as all
 
 What was never changed since there are replicas is not noted: a replica begins as a copy of its table. The stream
@@ -65,6 +66,8 @@ CLASS: Final = "class"
 TTL: Final = "ttl"
 INDEX: Final = "index"
 KEY: Final = "key"
+HORIZON: Final = "horizon"
+ERASURE: Final = "erasure:"
 
 OWN_FIRST: Final = frozenset((READ, MAX_READ, CLASS))
 """The settings whose replica override survives a change for all replicas. For the others the newer value wins."""
@@ -283,18 +286,26 @@ def settings_digest(replication: Replication) -> bytes:
 
 
 def _kept(settings: Iterable[SharedSetting]) -> tuple[SharedSetting, ...]:
-    """Return the settings sorted by name, without those of deleted indexes and without the oldest deletions."""
+    """Return the settings by name, without those of deleted indexes, the oldest deletions and old erasures."""
     found = {each.name: each for each in settings}
     deleted = [each for name, each in found.items() if _is_index(name) and each.value == _NULL]
     names = {each.name.partition("/")[2] for each in deleted}
     forgotten = sorted(deleted, key=lambda each: each.rank, reverse=True)[DELETED_MAX:]
-    for each in forgotten:
+    for each in (*forgotten, *_old_erasures(found)):
         del found[each.name]
     return tuple(
         found[name]
         for name in sorted(found)
         if _is_index(name) or name.partition("/")[2].partition("@")[0] not in names
     )
+
+
+def _old_erasures(found: Mapping[str, SharedSetting]) -> list[SharedSetting]:
+    """Return the settings of the erasures that last changed before the horizon. No older replica can rejoin."""
+    horizon_ms = found[HORIZON].changed_ms if HORIZON in found else 0
+    entries = [each for name, each in found.items() if name.startswith(ERASURE)]
+    young = {each.name.partition("@")[0] for each in entries if each.changed_ms >= horizon_ms}
+    return [each for each in entries if each.name.partition("@")[0] not in young]
 
 
 def _is_index(name: str) -> bool:

@@ -40,6 +40,9 @@ def why_unsettled(table: TableDescription) -> str:
     name = next((index.name for index in table.global_indexes if index.status != "ACTIVE"), "")
     if name:
         return f"the index {name} is being changed"
+    # The copy of a regional table has new time stamps. That of a replica keeps its versions.
+    if table.erasing and table.replication is None:
+        return "items of it are being erased"
     is_changing = table.time_to_live is not None and table.time_to_live.is_changing
     return "time to live is being changed" if is_changing else ""
 

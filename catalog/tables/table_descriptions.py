@@ -30,6 +30,7 @@ from datamodel.api.table_names import (
     table_name_fault,
 )
 from datamodel.errors import AccessDeniedError, ResourceNotFoundError, ValidationError
+from datamodel.items.erased_keys import ErasureRule
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema
 from datamodel.items.local_indexes import LocalIndex
@@ -142,6 +143,7 @@ class TableDescription:
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
         converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
+        erasing: The rules of its unfinished erasures.
     """
 
     name: str
@@ -192,6 +194,7 @@ class TableDescription:
     keys_converted_ms: int | None = None
     former_uuid: str = ""
     is_warm_asked: bool = False
+    erasing: tuple[ErasureRule, ...] = ()
 
     @property
     def is_copied(self) -> bool:

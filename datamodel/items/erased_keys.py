@@ -20,6 +20,8 @@ KEYS_MAX: Final = 100
 """Maximum keys and prefixes of one erasure. More are refused, since a table's row carries them to other regions."""
 WHOLE: Final = 0
 """The length that stands for a whole key."""
+NO_CUT: Final = 1 << 62
+"""The cut of a region that is not known to have stopped building on erased items. It is later than all writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,30 @@ class ErasedKeys:
             if found == digest:
                 return True
         return False
+
+
+@dataclass(frozen=True, slots=True)
+class ErasureRule:
+    """Which versions of items an erasure takes: those with its keys, up to the *cut* of the region that wrote them.
+
+    Attributes:
+        keys: The partition keys.
+        asked_us: The time of the request, which is the cut of all regions that are not listed.
+        cuts: A region's number, or 0 for this one, with its cut or `NO_CUT`.
+    """
+
+    keys: ErasedKeys
+    asked_us: int
+    cuts: tuple[tuple[int, int], ...] = ()
+
+    def hides(self, version: tuple[int, int]) -> bool:
+        """Whether an item with one of the keys, in this version, is erased or may yet turn out to be."""
+        return version[0] <= dict(self.cuts).get(version[1], self.asked_us)
+
+    def takes(self, version: tuple[int, int]) -> bool:
+        """Whether an item with one of the keys, in this version, is known to be erased."""
+        cut = dict(self.cuts).get(version[1], NO_CUT)
+        return version[0] <= (self.asked_us if cut == NO_CUT else cut)
 
 
 def erased_keys(

@@ -18,6 +18,7 @@ from proto.wire.archive_messages import ArchiveReport, AskArchive
 from proto.wire.clock_messages import AskTime, Time
 from proto.wire.copy_messages import AskCopy, CopyReport
 from proto.wire.disk_messages import DiskReport
+from proto.wire.erasure_messages import AskErasure, ErasurePage
 from proto.wire.feed_messages import (
     CAUSE_CLIENT,
     Cause,
@@ -510,6 +511,7 @@ Request: TypeAlias = (
     | region_messages.AskRepair
     | AskArchive
     | AskCopy
+    | AskErasure
     | AskLeaders
 )
 Answer: TypeAlias = (
@@ -538,6 +540,7 @@ Answer: TypeAlias = (
     | region_messages.RepairPage
     | ArchiveReport
     | CopyReport
+    | ErasurePage
     | Leaders
 )
 

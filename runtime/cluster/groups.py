@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
+from proto.wire.erasure_messages import AskErasure
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import (
@@ -48,6 +49,7 @@ GroupRequest: TypeAlias = (
     | AskRepair
     | AskArchive
     | AskCopy
+    | AskErasure
 )
 OnAnswer: TypeAlias = Callable[[Answer], None]
 

@@ -7,6 +7,7 @@ from typing import Final
 from proto.wire.answer_sizes import TooLarge
 from proto.wire.archive_messages import ArchiveReport
 from proto.wire.copy_messages import CopyReport
+from proto.wire.erasure_messages import ErasurePage
 from proto.wire.feed_messages import FeedAt, FeedDescription, FeedPage
 from proto.wire.messages import (
     Behind,
@@ -31,7 +32,7 @@ from runtime.cluster.timeline import Cause, Timeline, Wait
 
 FINAL: Final = frozenset({
     Value, Values, Together, Written, TransactionAt, Page, FeedPage, FeedDescription, FeedAt, StatsReply, Refused,
-    Portions, UseReply, Versions, TooLarge, ArchiveReport, CopyReport, RepairPage,
+    Portions, UseReply, Versions, TooLarge, ArchiveReport, CopyReport, RepairPage, ErasurePage,
 })  # fmt: skip
 """Answers that end a request."""
 POSITIONED: Final = frozenset({Value, Values, Together, Written, Page, Refused})

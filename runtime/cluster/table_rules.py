@@ -87,6 +87,7 @@ def table_rules(table: TableDescription) -> TableRules:
         _fence(table),
         table.is_copied,
         has_digests=bool(table.key_schema.secret),
+        erasures=list(table.erasing),
     )
 
 

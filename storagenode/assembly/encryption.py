@@ -22,6 +22,7 @@ from storagenode.encryption.key_file import decode_key_file
 from storagenode.joining.bootstrap import Belong
 from storagenode.monitoring.metrics import gauge
 from storagenode.workers.conversions.erasure import Erasures
+from storagenode.workers.erasures.purges import Purges
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +39,7 @@ class Encryption(Feature):
         self._core, self._keys = core, core.keys
         self._conversion = Conversion(core.keys, core.engine, self._groups_of, self._renew_files)
         self._erasures = Erasures(core.node, core.engine, core.checkpoints.take)
+        self._purges = Purges(core.node, core.engine, core.checkpoints.take, self._renew_files)
         self._order, self._order_id = KeyOrder(), b""
         self._unlocked = set(core.keys.file.tables)
 
@@ -104,8 +106,8 @@ class Encryption(Feature):
         return ""
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
-        """Return the tasks that convert old data, and that erase plain keys."""
-        return (self._conversion.run, self._erasures.run)
+        """Return the tasks that convert old data, and that remove plain keys and erased items from the files."""
+        return (self._conversion.run, self._erasures.run, self._purges.run)
 
     def metrics(self) -> Iterator[Metric]:
         """Yield whether the disk is encrypted, and how many tables cannot be read."""
@@ -150,6 +152,17 @@ class Encryption(Feature):
         return control_pb2.ErasePlainKeysResponse(
             node_id=self._core.presence.identity.node_id, left=left
         )
+
+    async def PurgeTable(  # noqa: N802
+        self, request: control_pb2.PurgeTableRequest, context: Any
+    ) -> control_pb2.PurgeTableResponse:
+        """Begin to rewrite the files that have held a table's deleted items, and answer with what is left."""
+        del context
+        left = self._purges.why_unfinished(request.table_id, request.token)
+        for path, _ in self._core.disk.keys_set_aside():
+            left = left or f"may have the items in {path}: delete that"
+        node_id = self._core.presence.identity.node_id
+        return control_pb2.PurgeTableResponse(node_id=node_id, left=left)
 
     def _apply_order(self) -> None:
         """Apply the last order, start any conversion that is due, and react to tables that it locks or unlocks."""

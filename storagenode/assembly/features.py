@@ -10,6 +10,7 @@ from prometheus_client.core import Metric
 
 from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
+from proto.wire.erasure_messages import AskErasure
 from proto.wire.link import Link
 from proto.wire.region_messages import AskRepair, AskVersions
 from runtime.process.stores import new_sightings
@@ -27,6 +28,7 @@ from storagenode.workers.archive.archiver import ArchiveDependencies, Archiver
 from storagenode.workers.archive.base_copies import BaseCopies
 from storagenode.workers.archive.uploads import Uploads
 from storagenode.workers.conversions.reports import CopyReports
+from storagenode.workers.erasures.pages import ErasurePages
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.global_indexes.comparing import IndexComparer
@@ -284,6 +286,17 @@ class Conversions(Feature):
     def handlers(self) -> Handlers:
         """Return the handler of the admin's questions."""
         return {AskCopy: self.reports.answer}
+
+
+class ItemErasures(Feature):
+    """Serves the admin that erases partition keys from a table."""
+
+    def __init__(self, core: Core, feeder: IndexFeeder, sender: RegionSender) -> None:
+        self._pages = ErasurePages(core.engine, core.apply_round.flush, core.spawn, feeder, sender)
+
+    def handlers(self) -> Handlers:
+        """Return the handler that counts and deletes erased items."""
+        return {AskErasure: self._pages.answer}
 
 
 class TimeToLive(Feature):

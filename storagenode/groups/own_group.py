@@ -5,7 +5,16 @@ Raft knows nothing of closing entries. It may go on electing and committing afte
 
 from typing import Protocol
 
-from raft.group import Applied, Configuration, Group, LogIndex, Member, Outcome, Role, Term
+from raft.group import (
+    Applied,
+    Configuration,
+    LogIndex,
+    Member,
+    Outcome,
+    RaftGroup,
+    Role,
+    Term,
+)
 from storagenode.groups import formats
 from storagenode.replicas.replica import Replica
 
@@ -38,7 +47,7 @@ class OwnGroup:
         awaits_closing_entry: The closing entry is in the log here and known to be committed, but not applied yet.
     """
 
-    raft: Group
+    raft: RaftGroup
 
     def __init__(self, owner: Owner, generation: int) -> None:
         self.generation = generation

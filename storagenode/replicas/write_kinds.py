@@ -47,7 +47,7 @@ LATER_STEP: Final = WriteKind(is_of_client=True, has_parts=True)
 JOINT: Final = WriteKind(is_of_client=True, has_parts=True)
 """A whole transaction over partitions of one group. Where one of them cannot take it, it is done in steps."""
 EXPIRY: Final = WriteKind()
-"""The deletion of an expired item that no other region has."""
+"""The deletion of an expired or erased item that no other region has."""
 VERSIONED: Final = WriteKind(has_parts=True)
 """Another region's writes, or an expiry in a global table: each is done if its version is newer than the item's."""
 INDEX_ENTRIES: Final = WriteKind(has_parts=True)

@@ -35,6 +35,7 @@ RUN_BY_OTHERS = {
     "docs/run/clients.md": "tests/cluster/api/test_readme.py",
     "docs/run/copying.md": "tests/cluster/backups/test_moving.py",
     "docs/run/damage.md": "tests/damage/test_manual.py",
+    "docs/run/erase-a-customer.md": "tests/cluster/backups/test_erase_a_customer.py",
     "docs/run/global-tables.md": "tests/cluster/api/test_global_tables.py",
     "docs/run/grpc.md": "tests/cluster/api/test_readme.py",
     "docs/run/in-your-tests.md": "tests/local/testing/test_manual.py",

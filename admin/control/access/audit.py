@@ -36,6 +36,7 @@ _READING: Final = frozenset(
         "CompareRegions",
         "DescribeAccess",
         "DescribeEncryption",
+        "DescribeErasures",
         "Diagnose",
         "HotPartitions",
         "ListBackups",
@@ -46,7 +47,7 @@ _READING: Final = frozenset(
         "VerifyBackup",
     }
 )
-_KEYS_OF_ITEMS: Final = ("key", "partitionKeys", "after")
+_KEYS_OF_ITEMS: Final = ("key", "partitionKeys", "prefixes", "after")
 """The members of requests that hold keys of items. The trail has those only from routers, with `--audit-items`."""
 
 
@@ -56,7 +57,7 @@ def record_call(trail: Trail, records_while_open: bool, call: AdminCall) -> None
         return
     request = call.request
     parameters = details(MessageToDict(request) if isinstance(request, Message) else request)
-    if parameters and call.method in _OF_THE_PAST:
+    if parameters and call.method in (*_OF_THE_PAST, "Erase"):
         parameters = {name: each for name, each in parameters.items() if name not in _KEYS_OF_ITEMS}
     event = {
         "userIdentity": _identity(call),

@@ -1,6 +1,6 @@
 """Repairs what depends on a table, after `quorate recover` has set partitions of it or of its indexes back.
 
-    begin      its point-in-time recovery begins a new window, with new base copies
+    begin      its point-in-time recovery begins a new window, with new base copies; its erasures are repeated
     configure  its partitions follow the catalog's rules; this waits until all are restarted
     share      a repair is requested, which brings back what other regions have
     link       indexes that are out of step take changes again; else their backlog would stop the table's writes
@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from admin.control.erasures.eraser import repeat_erasures
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
 from admin.control.recovery.quarantine import Confirmations, Releases
@@ -84,6 +85,7 @@ class RecoveryJobs(Feature):
         match job.step:
             case Step.BEGIN:
                 if job.args["items"]:
+                    await repeat_erasures(self._catalog, table.name)
                     with suppress(NotYet):  # nothing can be archived now, which ends the window too
                         await self._begin_archive(table.table_id, "partitions were recovered")
                 return await self._go_on(replace(job, step=Step.CONFIGURE))

@@ -7,6 +7,7 @@ from typing import Any, Final
 from zlib_ng.zlib_ng import crc32
 
 from catalog.dax.rows import CONFIGURATION, DaxCluster, DaxConfiguration, DaxNodeRow
+from catalog.erasures.rows import ProgressRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ResourceNotFoundError
 from router.access.authorisation import is_checked
@@ -68,6 +69,10 @@ class Node:
                     table.key_refusal
                 ):
                     self.cache.clear()
+                case ProgressRow() as before, ProgressRow() as after if (
+                    before.is_swept != after.is_swept or before.is_settled != after.is_settled
+                ):
+                    self.cache.clear()  # the key of an entry does not tell whether it is erased
 
     async def cluster_at(self, port_index: int) -> tuple[DaxConfiguration, DaxCluster]:
         """Return the cluster that has a port, within the whole configuration."""

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from datamodel.items.items import check_body
+from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, LocalIndexRule
@@ -20,6 +21,7 @@ from storagenode.replicas import write_kinds
 from storagenode.replicas.evaluation import (
     NO_FAILURE,
     Effect,
+    Hidden,
     Refusal,
     Stored,
     evaluate,
@@ -118,6 +120,17 @@ class Evaluator:
         self.read_bytes += len(record)
         return open_record(record), record_size(record)
 
+    def _stored_or_hidden(self, key: bytes) -> Stored | None:
+        """Like `stored`, but mark an item that an erasure hides."""
+        found, rules = self.stored(key), self._feed.erasing
+        if found is None or rules is None:
+            return found
+        proposed = Proposed(self._overlay, self._proposals, self._draft.timestamp)
+        version, name = self._versions.version_of(key, proposed), rules.key_names[0]
+        value = open_item(found[0], (name,))[name]
+        is_hidden = any(each.hides(version) and each.keys.matches(value) for each in rules.erasures)
+        return Hidden(*found) if is_hidden else found
+
     def evaluate(self, request: Write, kind: WriteKind) -> Evaluated:
         """What a write does. Its keys were in the partition when it arrived.
 
@@ -176,9 +189,8 @@ class Evaluator:
     def _evaluate_each(self, actions: Sequence[Action]) -> Effect | Refusal:
         """Evaluate as many independent actions as one log entry takes. Images of old items can fill it."""
         recorder, locked = self._feed.recorder, self._transactions.locked
-        effect, count = self._fit(
-            actions, lambda some: evaluate_each(some, self.stored, recorder, locked)
-        )
+        read = self.stored if self._feed.erasing is None else self._stored_or_hidden
+        effect, count = self._fit(actions, lambda some: evaluate_each(some, read, recorder, locked))
         if isinstance(effect, Effect) and (left := len(actions) - count):
             effect.reasons = (effect.reasons or [NO_FAILURE] * count) + [_LEFT_OVER] * left
             effect.results += [ActionResult(0, 0)] * left
@@ -264,7 +276,7 @@ class Evaluator:
             indexing = Indexing(rules, self.stored, size_max, self.collections)
         return evaluate(
             actions,
-            self.stored,
+            self.stored if self._feed.erasing is None else self._stored_or_hidden,
             recorder=self._feed.recorder,
             indexing=indexing,
             locked=() if is_decided else self._transactions.locked,

@@ -83,6 +83,7 @@ class LeaderFeed(EntryPart):
         is_loading: Whether a job may fill the partition.
         is_fenced: Whether the partition begins nothing new but loads.
         awaits_items: Whether it is fenced because other regions have yet to fill it.
+        erasing: The table's rules while they have erasures; else None.
     """
 
     def __init__(
@@ -105,6 +106,7 @@ class LeaderFeed(EntryPart):
         self.indexed = owner.feed.trimmed
         self.is_closing = self.is_archived = self.is_loading = self.is_fenced = False
         self.awaits_items = False
+        self.erasing: TableRules | None = None
         self._owner = owner
         self._ask = ask
         self._backlog_max = backlog_max
@@ -264,6 +266,7 @@ class LeaderFeed(EntryPart):
         self.is_loading = state.rules is not None and state.rules.is_loading
         self.is_fenced, self.awaits_items = bool(state.fence), state.repairs.awaits_items
         self.is_archived = state.archived is not None
+        self.erasing = state.rules if state.rules is not None and state.rules.erasures else None
         self.recorder = None
         if self.keeps_all or state.rules is not None:
             rules = None if self.keeps_all else state.rules

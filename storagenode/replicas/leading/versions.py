@@ -10,7 +10,7 @@ refused, whoever sends it (`repair_state.doubted_upto_us`). No version is droppe
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from proto.wire.feed_messages import CAUSE_EXPIRY
+from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Reason, Refused, Write
 from proto.wire.region_messages import TOO_OLD, Version
@@ -101,8 +101,8 @@ class LeaderVersions(EntryPart):
     def refuses(self, link: Link, request: Write, now_us: int) -> bool:
         """Refuse a write whose time stamp is too far ahead; otherwise advance the partition's clock past it."""
         newest = max(version[0] for version in request.versions or ())
-        # An expiry has the time stamp of an item that is here already.
-        if newest > now_us + AHEAD_MAX_US and request.cause != CAUSE_EXPIRY:
+        # An expiry or an erasure has the time stamp of an item that is here already.
+        if newest > now_us + AHEAD_MAX_US and request.cause not in (CAUSE_EXPIRY, CAUSE_ERASURE):
             # Probe: a version from a clock that is far ahead must wait.
             link.send(Refused(request.id, CLOCK_AHEAD, WRONG_CLOCK))
             return True
@@ -164,6 +164,10 @@ class LeaderVersions(EntryPart):
             if any(each is not NO_FAILURE for each in reasons):
                 effect.reasons = reasons
         return effect, rests_on
+
+    def version_of(self, key: bytes, proposed: Proposed) -> Version:
+        """Return an item's newest version. In a table without replicas, this region has the number 0."""
+        return self._known(key, region_of(self._owner.feed), proposed)[0]
 
     def _known(self, key: bytes, region: int, proposed: Proposed) -> tuple[Version, int]:
         """The newest version of an item, and the number of the proposal that it comes from (0: it is applied)."""

@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 
 _REMOVAL: Final = 1 << 58
 """Added to a table's id, this names the removal of records that no replica owns. No group has such a number."""
-_SHARED_RANGES: Final = ((EXPIRY, FEED), (TOMBSTONES, END))
+SHARED_RANGES: Final = ((EXPIRY, FEED), (TOMBSTONES, END))
 """The ranges in which keys of all tables lie between each other, also as values of the node's notes."""
 
 
@@ -67,7 +67,7 @@ class Erasures:
 
     def why_unfinished(self, table_id: int) -> str:
         """Have a table's keys erased. Return what this node still has of them; empty if nothing."""
-        node, keys, replicas = self._node, _keys_of(table_id), self._replicas(table_id)
+        node, keys, replicas = self._node, keys_of(table_id), self._replicas(table_id)
         if not all(each.feed.is_emptied and each.status.is_sound for each in replicas):
             self._erasures.pop(table_id, None)
             return "still has a replica with its old items"
@@ -121,7 +121,7 @@ class Erasures:
     def _unowned(self, table_id: int) -> list[Range]:
         """Return the parts of a table's keyspaces in which no replica of this node lies."""
         owned = [(each.start, each.end) for each in self._replicas(table_id)]
-        return without([_keys_of(table_id)], owned)
+        return without([keys_of(table_id)], owned)
 
     async def _has_records(self, ranges: Sequence[Range]) -> bool:
         for each in ranges:
@@ -136,11 +136,11 @@ class Erasures:
         if not table_ids:
             return
         # Items come first: their purge retires blob files, whose records lie in the last range.
-        for each in (*(data_range(*_keys_of(table)) for table in table_ids), *_SHARED_RANGES):
+        for each in (*(data_range(*keys_of(table)) for table in table_ids), *SHARED_RANGES):
             await self._engine.purge(*each, keys=True)
         await asyncio.to_thread(self._engine.make_durable)
 
 
-def _keys_of(table_id: int) -> Range:
+def keys_of(table_id: int) -> Range:
     """Return the keyspace range of a table with all its indexes."""
     return table_range(table_id)[0], table_range(table_id + 1)[0]

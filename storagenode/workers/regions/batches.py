@@ -11,7 +11,7 @@ from typing import Final
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion
-from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION, FeedRecord
+from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY, CAUSE_REGION, FeedRecord
 from proto.wire.region_messages import SentTo, Version
 from storagenode.engines.engine import TOMBSTONES, View, feed_key
 from storagenode.feed.records import decode_feed_record
@@ -113,7 +113,7 @@ def next_batch(view: View, source: Source, sent: SentTo, bytes_max: int = BYTES_
             batch.passed = max(batch.passed, record.timestamp - 1)
             if record.cause != CAUSE_REGION:
                 batch.oldest = batch.oldest or record.timestamp
-                if record.cause == CAUSE_EXPIRY:
+                if record.cause in (CAUSE_EXPIRY, CAUSE_ERASURE):
                     _take_expiry(view, source, batch, record)
                 else:
                     batch.take(record.key, (record.timestamp, source.region), record.new)
@@ -133,7 +133,7 @@ def first_piece(versions: list[ItemVersion], bytes_max: int) -> tuple[list[ItemV
 
 
 def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRecord) -> None:
-    """Add an expiry with the version of its tombstone. The feed has only its real time."""
+    """Add an expiry or an erasure with the version of its tombstone. The feed has only its real time."""
     if not source.start <= record.key < source.end:
         batch.has_gap = True
         return

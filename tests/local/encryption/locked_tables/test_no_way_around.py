@@ -98,6 +98,7 @@ EXCUSED = {
     "runtime/cluster/continuity.py": _OWN_TABLE,
     "runtime/history/table.py": _OWN_TABLE,
     "storagenode/workers/abandoned_transactions/resolver.py": "it only ends transactions that were let in",
+    "storagenode/workers/erasures/pages.py": _ON_THE_NODE,
     "storagenode/workers/expiry/expirer.py": _ON_THE_NODE,
     "storagenode/workers/global_indexes/feeder.py": _ON_THE_NODE,
 }

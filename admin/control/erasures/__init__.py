@@ -1,0 +1,9 @@
+"""Carries out erasures in the live tables, and reports on them. Readers of the past are in `backups/`.
+
+eraser.py       the reconciler, and the steps of an erasure: read it first
+sweeps.py       asks a table's leaders, page by page
+disks.py        has the storage nodes rewrite their files
+service.py      the calls of `quorate erase`
+holders.py      what still has erased items, beside the backup store
+composition.py  assembles them
+"""

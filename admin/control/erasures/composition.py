@@ -1,0 +1,25 @@
+"""Assembles the parts of an admin that erase partition keys."""
+
+from admin.control.backups.composition import Backups
+from admin.control.erasures.eraser import Eraser, Retentions
+from admin.control.erasures.holders import LiveHolders, Records
+from admin.control.erasures.service import ErasureService, Require
+from admin.control.features import AdminContext, Feature
+from admin.control.tables.partitions import PartitionLifecycle
+
+
+class ErasuresFeature(Feature):
+    """Carries out erasures. Its `service` answers `quorate erase`."""
+
+    def __init__(
+        self,
+        context: AdminContext,
+        partitions: PartitionLifecycle,
+        backups: Backups,
+        retentions: Retentions,
+        records: Records,
+        require: Require,
+    ) -> None:
+        self.reconcilers = (Eraser(context, partitions, backups.erasures.publish, retentions),)
+        live = LiveHolders(context.catalog.view, retentions, records)
+        self.service = ErasureService(context, live, backups.holders.of, require)

@@ -1,0 +1,462 @@
+"""Carries out the erasures of live tables, from their records alone. Each region does so for its own replica.
+
+    hide     the table's rules get the keys; from then on no write here builds on an item that has one
+    cut      once older transactions have ended, the partitions' time is this region's cut, which the others learn
+    sweep    the items up to the known cuts are deleted, and the indexes follow; again with each further cut
+    send     with all cuts known, and its deletions in all other regions, this region says so
+    settle   when all have said so, the rules lose the keys
+    purge    after a sweep, and again when streams and tombstones have gone, the disks rewrite their files
+
+Each step is decided from the catalog's rows, and can be done twice. A table's erasures share their sweeps.
+"""
+
+import logging
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from hashlib import blake2b
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from admin.control.erasures.disks import Purge
+from admin.control.erasures.sweeps import Sweeps
+from admin.control.features import AdminContext
+from admin.control.jobs import NotYet
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
+from admin.control.tables.partitions import PartitionLifecycle
+from catalog.erasures.rows import ErasureRow, ProgressRow, row_name, rows_prefix
+from catalog.erasures.sharing import (
+    has_erasures,
+    in_hand,
+    regions_without_cut,
+    rule_of,
+    shared_records,
+    unconfirmed_regions,
+    with_erasures,
+    with_known_cuts,
+)
+from catalog.jobs import change_jobs, rules_job
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE, hashed_part, table_range
+from proto.wire.erasure_messages import ErasurePage
+from runtime.archive.formats import Damaged
+from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.new_tables import why_no_secrets
+from runtime.objects.store import StoreError
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 600.0
+"""Seconds between runs while nothing is unfinished. A new erasure wakes the reconciler."""
+RETRY_S: Final = (0.05, 0.1, 0.2, 0.5, 0.5, 1.0, 1.0, 2.0)
+TURN_S: Final = 2.0
+"""How long one table is swept before its progress is stored, and other tables get their turn."""
+LATE_US: Final = 3600 * 1_000_000
+"""How long after the end of a retention period its records are taken to be gone."""
+UNSETTLED_PURGE_US: Final = 60 * 1_000_000
+"""How long the disks wait for other regions, whose cuts bring further sweeps."""
+WRITE_ROWS_MAX: Final = 25
+
+
+class Retentions(NamedTuple):
+    """For how many seconds streams keep their records, and global tables their tombstones."""
+
+    stream_s: float
+    tombstones_s: float
+
+
+@dataclass(slots=True)
+class _Memory:
+    """What the acting admin remembers of a table. A later admin finds values that are as safe.
+
+    Attributes:
+        configured: The table's id and the version of the rules that all partitions have, and since when.
+        sweep: The erasures and rules of the sweep under way, and the key at which it goes on.
+        positions: By group, a feed position that is at or behind the last deletion.
+        published: By erasure, the time that the backup store has.
+    """
+
+    configured: tuple[tuple[int, int], float] = ((0, 0), 0.0)
+    sweep: tuple[list[str], bytes] = field(default_factory=lambda: ([], b""))
+    positions: dict[int, int] = field(default_factory=dict)
+    published: dict[str, int] = field(default_factory=dict)
+    purge: Purge | None = None
+
+
+def may_hold(table: TableDescription | None, row: ErasureRow) -> bool:
+    """Whether a table's partitions can have an item of an erasure. A later table of its name has none."""
+    if table is None or table.status == "DELETING" or table.is_remote:
+        return False
+    return table.replication is not None or table.created_ms * 1000 <= row.at_us
+
+
+async def repeat_erasures(catalog: CatalogClient, table_name: str) -> None:
+    """Have all erasures of a table carried out again, because its partitions have gone back in time."""
+    rows = await catalog.fetch_all(ProgressRow, rows_prefix(table_name))
+    await _store(catalog, rows, rule="", is_swept=False, is_sent=False, is_settled=False)
+
+
+async def _store(catalog: CatalogClient, rows: Iterable[ProgressRow], **changes: Any) -> None:
+    changed = [new for row in rows if (new := replace(row, **changes)) != row]
+    await _write(catalog, [update(replace(row, version=row.version + 1)) for row in changed])
+
+
+async def _write(catalog: CatalogClient, writes: Sequence[RowWrite]) -> None:
+    """Make independent writes."""
+    for first in range(0, len(writes), WRITE_ROWS_MAX):
+        await catalog.write(writes[first : first + WRITE_ROWS_MAX])
+
+
+class Eraser(Reconciler):
+    """The reconciler that carries out erasures."""
+
+    name = "erasures"
+
+    def __init__(
+        self,
+        context: AdminContext,
+        partitions: PartitionLifecycle,
+        publish: Callable[[ErasureRow], Awaitable[None]],
+        retentions: Retentions,
+    ) -> None:
+        """Create it. `publish` returns once the backup store has a record."""
+        self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
+        self._context, self._catalog, self._region = context, context.catalog, context.region
+        self._partitions, self._publish, self._retentions = partitions, publish, retentions
+        self._sweeps = Sweeps(context.catalog, context.client)
+        self._memory: defaultdict[str, _Memory] = defaultdict(_Memory)
+
+        def handle_table(old: TableDescription | None, new: TableDescription | None) -> None:
+            if any(has_erasures(each) for each in (old, new) if each is not None):
+                self.schedule.wake()
+
+        self._catalog.watch(TableDescription, handle_table)
+        self._catalog.watch(ErasureRow, self.schedule.wake)
+        self._catalog.watch(ProgressRow, self.schedule.wake)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the cluster knows of an erasure."""
+        view = self._catalog.view
+        return bool(view.rows(ErasureRow)) or any(map(has_erasures, view.tables.values()))
+
+    def forget(self) -> None:
+        """Drop all that is remembered, since another admin may delete meanwhile."""
+        self._memory.clear()
+
+    def _now_us(self) -> int:
+        return int(self._context.platform.wall_clock() * 1_000_000)
+
+    async def reconcile(self) -> None:
+        """Take the next step for each table. A step that writes a row brings the next run."""
+        await self._catalog.catch_up()
+        view = self._catalog.view
+        records: dict[str, list[ErasureRow]] = {
+            name: [] for name, table in view.tables.items() if has_erasures(table)
+        }
+        for row in view.rows(ErasureRow).values():
+            records.setdefault(row.table_name, []).append(row)
+        for name in sorted(records):
+            try:
+                await self._advance(view, name, records[name])
+            except WriteConflict:
+                self.schedule.run_again()
+            except (NotYet, StoreError, Damaged) as error:
+                self.schedule.run_again()
+                reason = str(error) if isinstance(error, NotYet) else f"the backup store: {error}"
+                await self._tell(name, reason)
+
+    async def _tell(self, name: str, reason: str) -> None:
+        rows = await self._catalog.fetch_all(ProgressRow, rows_prefix(name))
+        waiting = (row for row in rows if not (row.is_settled and row.is_purged))
+        await _store(self._catalog, waiting, reason=reason)
+
+    async def _advance(self, view: CatalogView, name: str, rows: list[ErasureRow]) -> None:
+        table, stored = view.tables.get(name), view.rows(ProgressRow)
+        progress = {row.erasure_id: found for row in rows if (found := stored.get(row_name(row)))}
+        if writes := self._bookkeeping(table, rows, progress):
+            return await _write(self._catalog, writes)
+        unsettled = in_hand(rows, progress)
+        if unsettled and (reason := why_no_secrets(view)):
+            raise NotYet(reason)
+        if table is not None and table.serves_items:
+            now_ms = self._now_us() // 1000
+            changed = with_erasures(table, rows, progress, self._region, now_ms)
+            if changed is not table:
+                changed = replace(changed, version=table.version + 1)
+                jobs = [*change_jobs(table, changed, now_ms)]
+                jobs += [rules_job(changed, now_ms)] if changed.erasing != table.erasing else []
+                return await self._catalog.write([update(changed), *map(insert, jobs)])
+        waits = None
+        if unsettled:
+            assert table is not None, "without a table they are settled"
+            if await self._delete(table, unsettled, progress):
+                return None
+            try:
+                await self._settle(table, unsettled, progress)
+                return None
+            except NotYet as error:
+                waits = error  # the disks need not wait for other regions
+        await self._purge(name, table, progress.values())
+        if waits is not None:
+            raise waits
+        return None
+
+    def _bookkeeping(
+        self,
+        table: TableDescription | None,
+        rows: list[ErasureRow],
+        progress: Mapping[str, ProgressRow],
+    ) -> list[RowWrite]:
+        """Return the writes that take in what other regions say, and that begin or end erasures without a sweep."""
+        known, now_us = {row.erasure_id for row in rows}, self._now_us()
+        shared = () if table is None else shared_records(table)
+        writes = [insert(row) for row in shared if row.erasure_id not in known]
+        for row in rows:
+            found, holds = progress.get(row.erasure_id), may_hold(table, row)
+            if found is None:
+                writes.append(
+                    insert(ProgressRow(row.table_name, row.erasure_id, is_settled=not holds))
+                )
+            elif found.is_settled:
+                continue
+            elif table is None or not holds:
+                # The table went before it was swept, so its last states have the items.
+                is_later = table is not None and table.created_ms * 1000 > row.at_us
+                ended_us = table.created_ms * 1000 - 1 if table and is_later else now_us
+                if found.table_id and not found.is_swept:
+                    writes.append(update(_raised(row, ended_us)))
+                purge_us = now_us if found.table_id else 0
+                ended = replace(found, is_settled=True, is_purged=not purge_us, purge_us=purge_us)
+                writes.append(update(replace(ended, version=found.version + 1)))
+            elif (changed := with_known_cuts(row, table, self._region, now_us)) != row:
+                writes.append(update(replace(changed, version=row.version + 1)))
+            elif (rule := self._digest(table, row)) != found.rule:
+                # In a global table, erased items also leave by other regions' deletions.
+                deletes = found.deletes or table.replication is not None
+                begun = ProgressRow(row.table_name, row.erasure_id, table.table_id, rule)
+                kept = replace(
+                    begun, deletes=deletes, deleted=found.deleted, version=found.version + 1
+                )
+                writes.append(
+                    update(replace(kept, purge_us=found.purge_us, is_purged=found.is_purged))
+                )
+        return writes
+
+    def _digest(self, table: TableDescription, row: ErasureRow) -> str:
+        rule = msgspec.json.encode((table.table_id, rule_of(row, self._region)))
+        return blake2b(rule, digest_size=8).hexdigest()
+
+    # --- deleting ---
+
+    async def _delete(
+        self, table: TableDescription, rows: list[ErasureRow], progress: Mapping[str, ProgressRow]
+    ) -> bool:
+        """Take the next step up to the end of a sweep. Return whether there was one."""
+        rows = [row for row in rows if not progress[row.erasure_id].is_swept]
+        if not rows:
+            return False
+        if not table.serves_items or table.awaits_copy:
+            raise NotYet("the table serves no clients here")
+        memory, now = self._memory[table.name], self._context.platform.now
+        await self._record(rows)
+        if memory.configured[0] != (table.table_id, table.rules_version):
+            await self._partitions.configure(table)
+            memory.configured = (table.table_id, table.rules_version), now()
+        if uncut := [row for row in rows if self._region in regions_without_cut(row)]:
+            await self._cut(table, uncut, progress, now() - memory.configured[1])
+        else:
+            await self._sweep(table, rows, [progress[row.erasure_id] for row in rows], memory)
+        return True
+
+    async def _cut(
+        self,
+        table: TableDescription,
+        rows: list[ErasureRow],
+        progress: Mapping[str, ProgressRow],
+        hidden_s: float,
+    ) -> None:
+        pages = (await self._sweeps.survey(table)).values()
+        if any(page.oldest_transaction_s > hidden_s for page in pages):
+            raise NotYet("a transaction from before the erasure has not ended")
+        cut_us = max(self._now_us(), *(page.timestamp for page in pages))
+        await _store(self._catalog, (progress[row.erasure_id] for row in rows), deletes=True)
+        cut = (
+            replace(row, cuts=tuple(sorted((*row.cuts, (self._region, cut_us))))) for row in rows
+        )
+        await _write(self._catalog, [update(_raised(row, cut_us)) for row in cut])
+
+    async def _sweep(
+        self,
+        table: TableDescription,
+        rows: list[ErasureRow],
+        states: list[ProgressRow],
+        memory: _Memory,
+    ) -> None:
+        """Sweep for one turn, and store how far that has come."""
+        (first, end), now = table_range(table.table_id), self._context.platform.now
+        names = [each.rule for each in states]
+        if memory.sweep[0] != names or any(
+            _hash_of(memory.sweep[1], end) != e.after for e in states
+        ):
+            memory.sweep = names, first + min(each.after for each in states)
+            memory.positions, memory.purge = {}, None
+        rules, until = [rule_of(row, self._region) for row in rows], now() + TURN_S
+        may_delete = [number for number, each in enumerate(states) if each.deletes]
+        changed = list(states)
+        try:
+            while (start := memory.sweep[1]) < end and now() < until:
+                upto = end
+                if len(may_delete) < len(states):
+                    page = await self._sweeps.page(table, start, rules, deletes=False)
+                    upto = page.upto
+                    if new := [
+                        n for n, count in enumerate(page.erased) if count and n not in may_delete
+                    ]:
+                        for number in new:
+                            changed[number] = replace(changed[number], deletes=True)
+                        return
+                if may_delete:
+                    chosen = [rules[number] for number in may_delete]
+                    page = await self._sweeps.page(table, start, chosen, deletes=True)
+                    for number, count in zip(may_delete, page.erased, strict=True):
+                        changed[number] = replace(
+                            changed[number], deleted=changed[number].deleted + count
+                        )
+                    if page.upto == start and not any(page.erased):
+                        raise NotYet("a partition does not take a deletion yet")
+                    upto = min(upto, page.upto)
+                memory.sweep = names, upto
+        finally:
+            after = _hash_of(memory.sweep[1], end)
+            pairs = zip(states, (replace(each, after=after) for each in changed), strict=True)
+            writes = [
+                update(replace(new, reason="", version=old.version + 1))
+                for old, new in pairs
+                if new != old
+            ]
+            await _write(self._catalog, writes)
+        if writes or memory.sweep[1] < end:
+            self.schedule.wake()
+        else:
+            await self._end_sweep(table, rows, states)
+
+    async def _end_sweep(
+        self, table: TableDescription, rows: list[ErasureRow], states: list[ProgressRow]
+    ) -> None:
+        pages = await self._await_feeds(table, attrgetter("indexed"), "an index lacks deletions")
+        now_us = self._now_us()
+        free_us = max(now_us, *(page.timestamp for page in pages))
+        for row, state in zip(rows, states, strict=True):
+            swept = replace(
+                state, is_swept=True, deletes=False, reason="", version=state.version + 1
+            )
+            if state.deletes:
+                swept = replace(swept, is_purged=False, purge_us=now_us + UNSETTLED_PURGE_US)
+            raised = [update(_raised(row, free_us))] if state.deletes else []
+            await self._catalog.write([*raised, update(swept)])
+
+    async def _await_feeds(
+        self, table: TableDescription, passed: Callable[[ErasurePage], int | None], reason: str
+    ) -> Collection[ErasurePage]:
+        """Raise `NotYet` unless a consumer has `passed` the deletions in all feeds. Return where they stand."""
+        pages, positions = await self._sweeps.survey(table), self._memory[table.name].positions
+        for group, page in pages.items():
+            positions.setdefault(group, page.position)
+        for group, page in pages.items():
+            if (position := passed(page)) is not None and position < positions[group]:
+                raise NotYet(reason)
+        return pages.values()
+
+    # --- other regions ---
+
+    async def _settle(
+        self, table: TableDescription, rows: list[ErasureRow], progress: Mapping[str, ProgressRow]
+    ) -> None:
+        """Take the next step of swept erasures, or raise `NotYet`."""
+        await self._record(rows)
+        unsent = [row for row in rows if not progress[row.erasure_id].is_sent]
+        cut = [progress[row.erasure_id] for row in unsent if not regions_without_cut(row)]
+        waits = {
+            name: unconfirmed_regions(table, name)
+            for name in progress
+            if not progress[name].is_settled
+        }
+        done = [row for row in rows if row not in unsent and not waits[row.erasure_id]]
+        if not done and cut:
+            await self._await_feeds(table, attrgetter("sent"), "another region lacks deletions")
+            return await _store(self._catalog, cut, is_sent=True, reason="")
+        if not done:
+            silent = sorted({region for regions in waits.values() for region in regions})
+            raise NotYet(f"{', '.join(silent)} has not confirmed it")
+        now_us, is_global = self._now_us(), table.replication is not None
+        pages = (await self._sweeps.survey(table)).values()
+        self._memory[table.name] = _Memory()
+        for row in done:
+            state = progress[row.erasure_id]
+            settled = replace(state, is_settled=True, reason="", version=state.version + 1)
+            if is_global:
+                # Erased items may have come from other regions after the sweep. Their deletions followed.
+                raised = _raised(row, max(now_us, *(page.timestamp for page in pages)))
+                await self._catalog.write([update(raised)])
+                await self._publish(raised)
+            if is_global or not state.is_purged:
+                settled = replace(settled, is_purged=False, purge_us=now_us)
+            await self._catalog.write([update(settled)])
+        return None
+
+    async def _record(self, rows: Iterable[ErasureRow]) -> None:
+        """Return once the backup store has these records."""
+        for row in rows:
+            published = self._memory[row.table_name].published
+            if published.get(row.erasure_id) != row.at_us:
+                await self._publish(row)
+                published[row.erasure_id] = row.at_us
+
+    # --- disks ---
+
+    async def _purge(
+        self, name: str, table: TableDescription | None, states: Iterable[ProgressRow]
+    ) -> None:
+        now_us, memory = self._now_us(), self._memory[name]
+        due = [each for each in states if 0 < each.purge_us <= now_us]
+        if not due:
+            return
+        table_id, lingers_s = due[0].table_id, 0.0
+        due = [each for each in due if each.table_id == table_id]
+        if table is not None and table_id in (table.table_id, table.converted_from):
+            table_id = table.table_id
+            if not table.serves_items:
+                raise NotYet("the table is being deleted")
+            if not table.is_remote:
+                reason = (
+                    "the table's change feed has the items until all its readers have the deletions"
+                )
+                pages = await self._await_feeds(table, attrgetter("trimmed"), reason)
+                lingers_s = max(
+                    self._retentions.stream_s * any(page.trimmed is None for page in pages),
+                    self._retentions.tombstones_s * (table.replication is not None),
+                )
+        if memory.purge is None or memory.purge.table_id != table_id:
+            memory.purge = Purge(table_id, self._context.platform.random_bytes(8))
+        await memory.purge.finish(self._context.nodes, self._catalog.view)
+        again_us = now_us + int(lingers_s * 1_000_000) + LATE_US if lingers_s else 0
+        first, second = ([each for each in due if each.is_purged == was] for was in (False, True))
+        await _store(self._catalog, first, is_purged=True, purge_us=again_us, reason="")
+        await _store(self._catalog, second, purge_us=0, reason="")
+        del self._memory[name]
+        log.info("erased items have left the disks", extra={"table": name})
+
+
+def _raised(row: ErasureRow, at_us: int) -> ErasureRow:
+    """Return the next version of a record, with a later time."""
+    return replace(row, at_us=max(row.at_us + 1, at_us), version=row.version + 1)
+
+
+def _hash_of(key: bytes, end: bytes) -> bytes:
+    """Return the hash from which a sweep that has come to this key can go on."""
+    return b"\xff" * HASH_SIZE if key >= end else hashed_part(key)[KEYSPACE_SIZE:]

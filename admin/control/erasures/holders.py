@@ -1,0 +1,87 @@
+"""Lists what still holds erased items outside the backup store, and until when.
+
+Nothing is read: whatever has received the table's items up to the erasure counts as a holder.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from admin.control.erasures.eraser import Retentions
+from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.erasures.sharing import region_states, unconfirmed_regions
+from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
+from catalog.triggers.rows import DestinationRow, MappingRow
+from proto.admin_pb2 import ErasureHolder
+from runtime.cluster.catalog_view import CatalogView
+from runtime.settings.audit import OFF
+
+
+class Records(NamedTuple):
+    """What the cluster records of requests: the days of its history, and the destination of its audit trail."""
+
+    history_days: int
+    audit: str
+
+
+class LiveHolders:
+    """Finds the holders in this region, and the regions that have not confirmed."""
+
+    def __init__(self, view: CatalogView, retentions: Retentions, records: Records) -> None:
+        self._view, self._retentions, self._records = view, retentions, records
+
+    def of(self, row: ErasureRow, progress: ProgressRow, now_ms: int) -> list[ErasureHolder]:
+        """Return the holders whose last day has not passed."""
+        # Until the last deletion, more records of the items are made.
+        at_ms = row.at_us // 1000 if progress.is_settled else now_ms
+        found = [*self._readers(row.table_name, at_ms), *self._requests(at_ms)]
+        if (table := self._view.tables.get(row.table_name)) is not None:
+            found += self._regions(table, row, progress, at_ms)
+        if not progress.is_purged or progress.purge_us:
+            name = "old files of storage nodes"
+            if progress.is_purged:
+                name += ", for what streams and tombstones hold"
+            last_ms = max(progress.purge_us // 1000, now_ms) if progress.is_purged else 0
+            found.append(ErasureHolder(kind="disks", name=name, last_ms=last_ms))
+        return [each for each in found if not 0 < each.last_ms < now_ms]
+
+    def _readers(self, table_name: str, at_ms: int) -> Iterator[ErasureHolder]:
+        view, stream_ms = self._view, int(self._retentions.stream_s * 1000)
+        for stream in view.streams.values():
+            if stream.table_name == table_name and stream.created_ms <= at_ms:
+                last_ms = min(stream.disabled_ms or at_ms, at_ms) + stream_ms
+                yield ErasureHolder(kind="stream", name=stream.label, last_ms=last_ms)
+        for destination in view.rows(DestinationRow).values():
+            if destination.table_name == table_name:
+                yield ErasureHolder(kind="Kinesis or Kafka", name=destination.arn)
+        for mapping in view.rows(MappingRow).values():
+            if mapping.table_name == table_name:
+                yield ErasureHolder(kind="function", name=mapping.function)
+
+    def _requests(self, at_ms: int) -> Iterator[ErasureHolder]:
+        days, audit = self._records
+        if days:
+            name = "the keys, if they were among the hottest"
+            yield ErasureHolder(kind="history", name=name, last_ms=at_ms + days * MS_PER_DAY)
+        if audit != OFF:
+            name = f"{audit}: the keys, if routers ran with --audit-items"
+            yield ErasureHolder(kind="audit trail", name=name)
+
+    def _regions(
+        self, table: TableDescription, row: ErasureRow, progress: ProgressRow, at_ms: int
+    ) -> Iterator[ErasureHolder]:
+        if table.replication is None:
+            return
+        last_ms = at_ms + int(self._retentions.tombstones_s * 1000)
+        if table.key_schema.sort_name is not None or not table.key_schema.secret:
+            name = "the items' stored keys; longer while a region is away"
+            yield ErasureHolder(kind="tombstones", name=name, last_ms=last_ms)
+        silent = silent_regions(table, row, progress)
+        for region in table.replication.peers:
+            state = "has not confirmed" if region in silent else "has its own report"
+            yield ErasureHolder(kind="region", name=f"{region} {state}")
+
+
+def silent_regions(table: TableDescription, row: ErasureRow, progress: ProgressRow) -> list[str]:
+    """Return the regions that may have erased items in their table, as one that was restored since."""
+    is_forgotten = progress.is_settled and not region_states(table, row.erasure_id)
+    return [] if is_forgotten else unconfirmed_regions(table, row.erasure_id)

@@ -1,0 +1,149 @@
+"""What a table's row has of its erasures: rules for its partitions, and settings for its other regions. Pure.
+
+    erasure:<id>            the record: its keys, the time of the request, and the regions that had the table
+    erasure:<id>@<region>   that region's cut, and whether it has deleted and sent all
+
+Each region makes its own `ErasureRow` of these. The settings go once the horizon has passed them.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+import msgspec
+
+from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.global_tables.shared_settings import ERASURE, of_region, with_settings
+from catalog.regions import region_number
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.erased_keys import NO_CUT, ErasedKeys, ErasureRule
+
+RULE_KEYS_MAX: Final = 2_000
+"""Maximum keys and prefixes in a table's rules. Further records wait, and further requests are refused."""
+SHARED_BYTES_MAX: Final = 128 << 10
+"""Bytes of a table's settings about erasures from which a request is refused, since a row's size is limited."""
+_SETTING_BYTES: Final = 64
+"""What a setting takes beside its name and value."""
+
+
+class _Record(NamedTuple):
+    keys: ErasedKeys
+    asked_us: int
+    regions: tuple[str, ...]
+
+
+class RegionState(NamedTuple):
+    """What a region says of an erasure: its cut, or 0, and `ProgressRow.is_sent`."""
+
+    cut_us: int = 0
+    is_sent: bool = False
+
+
+def _settings(table: TableDescription) -> dict[str, str]:
+    settings = () if table.replication is None else table.replication.settings
+    return {each.name: each.value for each in settings if each.name.startswith(ERASURE)}
+
+
+def has_erasures(table: TableDescription) -> bool:
+    """Whether a table's row has rules or settings of erasures."""
+    return bool(table.erasing or _settings(table))
+
+
+def has_room(table: TableDescription, keys: ErasedKeys) -> bool:
+    """Whether a table's row can take a further erasure."""
+    size = sum(len(name) + len(value) + _SETTING_BYTES for name, value in _settings(table).items())
+    count = len(keys.digests) + sum(len(each.keys.digests) for each in table.erasing)
+    return size < SHARED_BYTES_MAX and count <= RULE_KEYS_MAX
+
+
+def other_regions(table: TableDescription) -> list[str]:
+    """Return the other regions that have a table's items."""
+    return [] if table.replication is None else table.replication.peers
+
+
+def region_states(table: TableDescription, erasure_id: str) -> dict[str, RegionState]:
+    """Return what regions have said of an erasure."""
+    prefix = of_region(ERASURE + erasure_id, "")
+    return {
+        name.removeprefix(prefix): msgspec.json.decode(value, type=RegionState)
+        for name, value in _settings(table).items()
+        if name.startswith(prefix)
+    }
+
+
+def unconfirmed_regions(table: TableDescription, erasure_id: str) -> list[str]:
+    """Return the other regions that have not said that they have deleted and sent all."""
+    states = region_states(table, erasure_id)
+    return [each for each in other_regions(table) if not states.get(each, RegionState()).is_sent]
+
+
+def shared_records(table: TableDescription) -> Iterator[ErasureRow]:
+    """Yield the records in a table's settings, without cuts."""
+    for name, value in _settings(table).items():
+        if "@" not in name:
+            keys, asked_us, regions = msgspec.json.decode(value, type=_Record)
+            erasure_id = name.removeprefix(ERASURE)
+            yield ErasureRow(table.name, erasure_id, keys, asked_us, 1, asked_us, regions)
+
+
+def with_known_cuts(
+    row: ErasureRow, table: TableDescription, region: str, now_us: int
+) -> ErasureRow:
+    """Return a record with the cuts in the table's settings. A region that has left without one gets it now."""
+    left = set(row.regions) - {region, *other_regions(table)}
+    states = region_states(table, row.erasure_id)
+    said = {name: state.cut_us for name, state in states.items() if state.cut_us}
+    cuts = dict.fromkeys(left, now_us) | said | dict(row.cuts)
+    return replace(row, cuts=tuple(sorted(cuts.items())))
+
+
+def regions_without_cut(row: ErasureRow) -> set[str]:
+    """Return the regions that may still be building on erased items."""
+    return set(row.regions) - dict(row.cuts).keys()
+
+
+def rule_of(row: ErasureRow, region: str) -> ErasureRule:
+    """Return a record's rule for the partitions in a region."""
+    cuts = dict.fromkeys(row.regions, NO_CUT) | dict(row.cuts)
+    numbered = {region_number(name): cut for name, cut in cuts.items()}
+    if region in cuts:
+        numbered[0] = cuts[region]
+    return ErasureRule(row.keys, row.asked_us or row.at_us, tuple(sorted(numbered.items())))
+
+
+def in_hand(rows: Iterable[ErasureRow], progress: Mapping[str, ProgressRow]) -> list[ErasureRow]:
+    """Return the unsettled erasures that fit into a table's rules, the newest first. `progress` is by their ids."""
+    chosen, count = [], 0
+    for row in sorted(rows, key=lambda row: (-row.asked_us, row.erasure_id)):
+        if not progress[row.erasure_id].is_settled:
+            count += len(row.keys.digests)
+            if count <= RULE_KEYS_MAX:
+                chosen.append(row)
+    return chosen
+
+
+def with_erasures(
+    table: TableDescription,
+    rows: Iterable[ErasureRow],
+    progress: Mapping[str, ProgressRow],
+    region: str,
+    now_ms: int,
+) -> TableDescription:
+    """Return a table, in the same version, with the rules and settings of its erasures; itself if it has them."""
+    rows = list(rows)
+    unsettled = in_hand(rows, progress)
+    rules = tuple(rule_of(row, region) for row in unsettled)
+    if rules != table.erasing:
+        table = replace(table, erasing=rules, rules_version=table.rules_version + 1)
+    if table.replication is None:
+        return table
+    known, wanted = _settings(table), dict[str, object]()
+    for row in rows:
+        name = ERASURE + row.erasure_id
+        if name in known or row in unsettled:
+            state = RegionState(dict(row.cuts).get(region, 0), progress[row.erasure_id].is_sent)
+            wanted[name] = _Record(row.keys, row.asked_us, row.regions)
+            wanted[of_region(name, region)] = state
+    texts = {name: msgspec.json.encode(value).decode() for name, value in wanted.items()}
+    changed = {name: text for name, text in texts.items() if known.get(name) != text}
+    return with_settings(table, changed, now_ms)

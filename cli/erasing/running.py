@@ -1,0 +1,160 @@
+"""Runs `quorate erase`. The cluster keeps the state, so the command can be stopped at any point."""
+
+import argparse
+import json
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, TextIO
+
+from catalog.backups.wording import time_text
+from cli.base.consent import demand_consent
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.connecting.connection import AdminTarget
+from cli.operating.partitions import Failed, ask_admin
+from proto import admin_pb2
+
+CALL_TIMEOUT_S: Final = 30.0
+POLL_S: Final = 0.5
+SILENT_POLLS_MAX: Final = 60
+"""Polls in a row that may fail, as while an admin restarts."""
+EXIT_GOES_ON: Final = 4
+
+
+def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Erase or only report, and return the exit code. Raises `Failed` and `CommandFailed`."""
+    erasure_id = flags.report
+    if erasure_id is None:
+        erasure_id = _begin(admin, flags, err)
+        again = f"quorate erase {flags.table} --report {erasure_id}"
+        print(
+            f"The erasure is recorded, and the cluster finishes it. `{again}` reports on it.",
+            file=err,
+        )
+        _wait(admin, flags, erasure_id, err)
+    erasures = _describe(admin, flags.table, erasure_id, counts=True)
+    if flags.json:
+        print(
+            json.dumps({"table": flags.table, "erasures": list(map(_as_json, erasures))}), file=out
+        )
+    else:
+        print("\n\n".join("\n".join(_lines(flags.table, each)) for each in erasures), file=out)
+    if not all(map(_is_free_here, erasures)):
+        return 1
+    return 0 if all(each.is_settled and each.is_purged for each in erasures) else EXIT_GOES_ON
+
+
+def _begin(admin: AdminTarget, flags: argparse.Namespace, err: TextIO) -> str:
+    try:
+        request = admin_pb2.EraseRequest(
+            table_name=flags.table,
+            partition_keys=flags.partition_key,
+            prefixes=flags.partition_key_prefix,
+            only_checks=True,
+        )
+    except (UnicodeError, ValueError):
+        raise CommandFailed("a table's name, a key and a prefix are UTF-8") from None
+
+    def ask() -> str:
+        return str(
+            ask_admin(admin, lambda stub: stub.Erase(request, timeout=CALL_TIMEOUT_S)).erasure_id
+        )
+
+    if not flags.yes:
+        ask()
+    subject = _subject(len(request.partition_keys), len(request.prefixes))
+    loss = (
+        f"This deletes all items of {flags.table} with {subject}, in every region. "
+        "No restore or rewind brings them back"
+    )
+    demand_consent(loss, "--yes", err, is_given=flags.yes)
+    request.only_checks = False
+    return ask()
+
+
+def _describe(
+    admin: AdminTarget, table: str, erasure_id: str, *, counts: bool
+) -> Sequence[admin_pb2.Erasure]:
+    request = admin_pb2.DescribeErasuresRequest(
+        table_name=table, erasure_id=erasure_id, counts=counts
+    )
+    timeout_s = None if counts else CALL_TIMEOUT_S  # a count reads the whole table
+    answer: admin_pb2.Erasures = ask_admin(
+        admin, lambda stub: stub.DescribeErasures(request, timeout=timeout_s)
+    )
+    return answer.erasures
+
+
+def _wait(admin: AdminTarget, flags: argparse.Namespace, erasure_id: str, err: TextIO) -> None:
+    told, failures = "", 0
+    for _ in range(int(flags.timeout / POLL_S)):
+        try:
+            (erasure,) = _describe(admin, flags.table, erasure_id, counts=False)
+        except Failed:
+            if (failures := failures + 1) > SILENT_POLLS_MAX:
+                raise
+        else:
+            if erasure.is_settled and erasure.is_purged:
+                return
+            failures, state = (
+                0,
+                f"{erasure.deleted:,} deleted; {erasure.waits_for}".removesuffix("; "),
+            )
+            if state != told:
+                print(told := state, file=err, flush=True)
+        time.sleep(POLL_S)
+
+
+def _is_free_here(erasure: admin_pb2.Erasure) -> bool:
+    return erasure.is_swept and erasure.HasField("left") and not erasure.left
+
+
+def _subject(keys: int, prefixes: int) -> str:
+    counts = ((keys, "partition key", "partition keys"), (prefixes, "prefix", "prefixes"))
+    return " and ".join(
+        f"{count} {one if count == 1 else many}" for count, one, many in counts if count
+    )
+
+
+def _day(holder: admin_pb2.ErasureHolder) -> str | None:
+    return time.strftime("%Y-%m-%d", time.gmtime(holder.last_ms / 1000)) if holder.last_ms else None
+
+
+def _as_json(erasure: admin_pb2.Erasure) -> dict[str, Any]:
+    return {
+        "id": erasure.erasure_id,
+        "asked_at": time_text(erasure.asked_ms),
+        "keys": erasure.keys,
+        "prefixes": erasure.prefixes,
+        "deleted": erasure.deleted,
+        "left": erasure.left if erasure.HasField("left") else None,
+        "written_later": erasure.written_later if erasure.HasField("left") else None,
+        "is_free_in_all_regions": _is_free_here(erasure) and erasure.is_settled,
+        "are_disks_rewritten": erasure.is_purged,
+        "waits_for": erasure.waits_for or None,
+        "holders": [
+            {"kind": each.kind, "name": each.name, "last_day": _day(each)}
+            for each in erasure.holders
+        ],
+    }
+
+
+def _lines(table: str, erasure: admin_pb2.Erasure) -> Iterator[str]:
+    subject = _subject(erasure.keys, erasure.prefixes)
+    yield f"Erasure {erasure.erasure_id} of {table}: {subject}, at {time_text(erasure.asked_ms)}"
+    counted = "not counted"
+    if erasure.HasField("left"):
+        counted = f"{erasure.left:,} left, {erasure.written_later:,} written later"
+    yield f"Items in this region: {erasure.deleted:,} deleted, {counted}"
+    if _is_free_here(erasure) and erasure.is_settled:
+        yield "The table is free of them, in every region."
+    else:
+        yield "NOT PROVEN: the table may still have them" + (
+            " in another region." if _is_free_here(erasure) else "."
+        )
+    if erasure.waits_for:
+        yield f"Waits for: {printable(erasure.waits_for)}"
+    if erasure.holders:
+        yield f"{'STILL HELD BY':<18}{'LAST DAY (UTC)':<16}WHAT"
+    for each in erasure.holders:
+        yield f"{each.kind:<18}{_day(each) or 'no end':<16}{printable(each.name)}"
