@@ -175,7 +175,7 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
             return old["doubts"][0]
 
         assert "a longer --timeout" in await doubt("--timeout", "0.000001")
-        with mutated([(cluster.admin.encryption._accountant, "_survey", None)]):
+        with mutated([(cluster.admin.encryption.accountant, "_survey", None)]):
             assert "this admin has no --backup-store" in await doubt()
         (tmp_path / "store").rename(tmp_path / "away")
         assert "is not the cluster's backup store" in await doubt()

@@ -20,6 +20,7 @@ from tests.local.backups.operators import operated
 from tests.local.backups.test_copy_command import apply, write_export
 from tests.local.database import on_loop
 from tests.local.moving.test_follow_command import REGIONS, Sides, stream
+from tests.local.moving.test_protections import SWITCH
 from tests.support import vectors
 
 BY_G = {
@@ -302,7 +303,7 @@ def test_a_function_may_keep_old_items_but_make_no_new_ones(tables):
     tables.assert_whole()
 
 
-def test_a_follower_adds_the_indexes_after_a_crash_and_only_then_drains(tables):
+def test_a_follower_adds_the_indexes_after_a_crash_and_the_move_ends(tables):
     tables.add_old_items()
     run = tables.follow("--rate=4", "--parallel=1")
     run.await_text("does without index")
@@ -313,3 +314,17 @@ def test_a_follower_adds_the_indexes_after_a_crash_and_only_then_drains(tables):
     tables.drain(run)
     tables.assert_whole()
     assert not tables.states.read("orders").state.held_indexes
+    assert (
+        main(
+            [
+                *SWITCH,
+                "--ignore-unanswered",
+                "--from",
+                tables.source.endpoint,
+                "--to",
+                tables.target.endpoint,
+            ]
+        )
+        == 0
+    )
+    assert run.end() == 0
