@@ -63,7 +63,7 @@ def test_add_a_team(server):
     run(server, raising)
     limits = json.loads(quota(server, "list", "billing-", "--json")[1])["quotas"][-1]["limits"]
     assert (limits["bytes"], limits["tables"]) == (200 << 30, 20)
-    server.run(server.database.advance(3600))
+    server.run(server.database.router(REGION).write_history())
     assert "billing" in run(server, usage)
 
 

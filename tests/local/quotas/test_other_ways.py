@@ -5,10 +5,12 @@ import asyncio
 import pytest
 
 from admin.control.backups.imports.jobs import ImportJobs
+from admin.control.watching.limits import Usage, usages
 from catalog.rows import UPGRADING, SettingRow
 from proto.admin_pb2 import SetQuotaRequest
 from runtime.cluster.catalog import insert
 from runtime.cluster.quotas import quotas_in
+from runtime.history.queries import Reader
 from tests.conformance.tables import create_request
 from tests.local.backups.bucket_jobs import recoverable, settle
 from tests.local.backups.operators import operated
@@ -210,3 +212,26 @@ async def test_no_quota_is_set_while_older_processes_would_ignore_it(monkeypatch
         await db.router(HERE).catalog.write([insert(SettingRow(UPGRADING, {}))])
         with pytest.raises(Refused, match="must be upgraded first"):
             await limit(db, "items", tables=1)
+
+
+@on_loop
+async def test_the_gauges_of_the_alerts_follow_the_quotas():
+    async with started() as db:
+        admin = db._instance.regions[HERE].admin
+        registry = admin.api.admin_context.platform.registry
+
+        async def ratio():
+            await admin.reconcile_now()
+            return registry.get_sample_value(
+                "quorate_admin_quota_bytes_used_ratio", {"prefix": "it*"}
+            )
+
+        await db.create(**provisioned(10))
+        await db.put("eights")
+        await limit(db, "it", bytes=10)
+        assert await ratio() == 0.8
+        await limit(db, "it", bytes=0)
+        assert await ratio() is None
+        await limit(db, "", write_units=12)
+        assert Usage("write_units", 10, 12) in usages(admin.catalog.view)
+        assert Reader(admin.history, db.now()).quotas()["write_units"] == 12
