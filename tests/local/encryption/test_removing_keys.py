@@ -3,8 +3,18 @@
 import asyncio
 
 from cli.main import main
+from runtime.encryption.needs import key_history
 from tests.local.database import on_loop
-from tests.local.encryption.keyed import NEW, NEW_KEY, OLD, OLD_KEY, THIRD, THIRD_KEY, keyed
+from tests.local.encryption.keyed import (
+    NEW,
+    NEW_KEY,
+    OLD,
+    OLD_KEY,
+    THIRD,
+    THIRD_KEY,
+    keyed,
+    unmounted,
+)
 from tests.support.keyed_tables import under
 
 
@@ -98,6 +108,9 @@ async def test_another_clusters_key_is_adopted_only_by_its_id(tmp_path):
         assert f"another cluster, whose backups are in {production.home}" in await refusal(
             "--end-sessions"
         )
+        await staging.until(lambda view: production.home in key_history(view).homes)
+        with unmounted(tmp_path / "store"):
+            assert "cannot be read now" in await refusal()
         assert f"not {THIRD}" in await refusal("--to-key", THIRD)
         assert staging.admin.access.state().master_key_id == NEW
         await staging.said("auth", "rotate-master-key", "--to-key", OLD)
