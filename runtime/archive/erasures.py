@@ -134,10 +134,12 @@ class Erased:
 
     def until_us(self, key: Mapping[str, AttributeValue]) -> int:
         """Return the time up to which an item with these key attributes is erased; 0 if it never was."""
+        return max((row.at_us for row in self._matching(key)), default=0)
+
+    def _matching(self, key: Mapping[str, AttributeValue]) -> list[ErasureRow]:
         if self.schema is None:
-            return 0
-        value = key[self.schema.partition_name]
-        return max((row.at_us for row in self.rows if row.keys.matches(value)), default=0)
+            return []
+        return [row for row in self.rows if row.keys.matches(key[self.schema.partition_name])]
 
     def sort_out(
         self, items: Sequence[ArchivedItem], at_us: int
@@ -163,6 +165,9 @@ class Erased:
 
         With `tells_deletions`, an erased item that the period has deleted remains, with only its key attributes as
         the old item. Whoever keeps a copy of the table by such differences would otherwise keep the item.
+
+        An old item from while an erasure ran may be a later write. It is left out too, but as `unproven`, so that a
+        rewind does not delete what has taken its place.
         """
         kept = []
         for each in found:
@@ -170,11 +175,16 @@ class Erased:
             if body is None or self.schema is None:
                 kept.append(each)
                 continue
-            erased_us = self.until_us(open_item(body, (self.schema.partition_name,)))
+            rows = self._matching(open_item(body, (self.schema.partition_name,)))
+            erased_us = max((row.at_us for row in rows), default=0)
             if since_us > erased_us:
                 kept.append(each)
             elif each.new is not None and until_us > erased_us:
-                kept.append(Difference(each.key, None, each.new, each.time_us))
+                added = Difference(each.key, None, each.new, each.time_us)
+                was_asked = all(0 < row.asked_us < since_us for row in rows)
+                if was_asked and (each.old is not None or each.unproven is not None):
+                    added = added._replace(unproven=each.unproven or "", any_body=each.new)
+                kept.append(added)
             elif each.new is None and tells_deletions:
                 key = encode_item(key_of(self.schema, decode_item(body)))
                 kept.append(Difference(each.key, key, None, each.time_us))

@@ -53,6 +53,18 @@ def test_each_end_of_a_period_is_judged_by_its_own_time(period, bodies, rewound,
         assert [(each.old, each.new) for each in found] == expected
 
 
+@pytest.mark.parametrize(
+    ("since_us", "old", "unproven"), [(50, OLD, None), (51, OLD, ""), (51, None, None)]
+)
+def test_an_old_item_from_while_the_erasure_ran_is_unproven(since_us, old, unproven):
+    erased, change = (
+        replace(ERASED, rows=(replace(ROW, asked_us=50),)),
+        Difference(b"", old, NEW, 1),
+    )
+    (found,) = erased.differences([change], since_us, 101, tells_deletions=False)
+    assert (found.old, found.new, found.unproven) == (None, NEW, unproven)
+
+
 def test_the_store_gives_the_newest_copy_of_the_records_from_a_time_on():
     async def play():
         store, raised = MemoryStore(), replace(ROW, at_us=200)
