@@ -215,7 +215,8 @@ def test_the_records_of_hidden_tables_come_back_as_declared(seen):
             data = [sorted(each.data for each in some if each.topic != ZIPS) for some in (old, new)]
             assert (len(old), data[0]) == (len(new), data[1])
         else:
-            assert not set(old) & set(new)
+            # Usage stores a set of tags under its digest, so two clusters write the same record.
+            assert all(each.topic.endswith(" tags") for each in set(old) & set(new))
 
 
 def test_rotations_rewrite_the_declared_kinds_and_leave_no_other_with_the_old_key(seen):
