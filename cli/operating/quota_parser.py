@@ -9,7 +9,7 @@ from typing import Final
 from catalog.quotas.rows import BYTES, HIGHEST
 from cli.connecting.flags import add_asked, changes_cluster
 from cli.operating.parser import Commands, run_at_admin
-from runtime.settings.flags import FlagParser, whole_number, with_units
+from runtime.settings.flags import FlagParser, typed_only, whole_number, with_units
 
 _FLAGS: Final = {
     "tables": "the number of tables",
@@ -52,12 +52,13 @@ def add_quota(commands: Commands) -> None:
         " What is above a lowered quota stays, and can only shrink.",
     )
     for name, text in _FLAGS.items():
-        setting.add_argument(
+        flag = setting.add_argument(
             "--" + name.replace("_", "-"),
             type=_value(name),
             metavar="BYTES" if name == BYTES else "N",
             help=text,
         )
+        typed_only(flag)
     add("list", "show quotas and their use", "Show quotas, and how much of each is used.")
     removing = add(
         "remove",
