@@ -10,6 +10,7 @@ keys.py              keys as users type and read them (pure)
 pacing.py            how fast a table is read and written
 scanning.py          the parallel scan
 writing.py           writes in batches
+replacing.py         one write that is done only if the item is exactly a known one
 transforms.py        the Python function of `--transform`
 exports.py           exports in a folder or a bucket
 spool.py             an encrypted temporary file

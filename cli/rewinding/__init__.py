@@ -7,7 +7,6 @@
     deciding.py   what a rewind does with one item
     tables.py     what that depends on, read from the live table
     plans.py      the writes of a rewind, all of which are known before the first is sent
-    replacing.py  one write that is done only if the item is exactly a known one
     report.py     what a rewind would do or has done, as text and JSON
     history/      `quorate history`
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from cli.rewinding.replacing import ABSENT, digest_or_absent
+from cli.client.replacing import ABSENT, digest_or_absent
 from datamodel.items.items import Item
 from datamodel.items.time_to_live import expired_range, expiry_of
 

@@ -17,8 +17,8 @@ import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cli.backups.past import Change
+from cli.client.replacing import ABSENT, digest_or_absent
 from cli.rewinding.deciding import WRITES, Outcome, Rules
-from cli.rewinding.replacing import ABSENT, digest_or_absent
 from cli.rewinding.report import Report
 from cli.rewinding.starts import Start
 from datamodel.items.items import Item, decode_item, encode_item, item_size

@@ -20,6 +20,7 @@ from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.keys import key_text, parse_key_value
 from cli.client.moves import confirm_write
 from cli.client.pacing import units_of, write_pace
+from cli.client.replacing import replace_item
 from cli.client.scanning import in_parallel
 from cli.client.tables import described
 from cli.client.writing import is_of_an_item
@@ -28,7 +29,6 @@ from cli.connecting.flags import find_admin
 from cli.rewinding.deciding import Outcome, Rules
 from cli.rewinding.key_files import read_keys
 from cli.rewinding.plans import Plan, Write
-from cli.rewinding.replacing import replace_item
 from cli.rewinding.report import Report, shown, times_as_flags
 from cli.rewinding.starts import Start, Starts
 from cli.rewinding.tables import rules_of

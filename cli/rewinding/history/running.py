@@ -17,6 +17,7 @@ from cli.client import tables
 from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.keys import parse_key
 from cli.client.moves import confirm_write
+from cli.client.replacing import replace_item
 from cli.connecting.flags import find_admin
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines, version_json, version_text
@@ -29,7 +30,6 @@ from cli.rewinding.history.versions import (
     time_of,
     version_at,
 )
-from cli.rewinding.replacing import replace_item
 from cli.rewinding.tables import rules_of
 from datamodel.items.items import Item
 from proto.admin_pb2 import ItemHistory

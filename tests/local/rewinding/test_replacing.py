@@ -8,7 +8,7 @@ import pytest
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused, Timing
-from cli.rewinding.replacing import digest_or_absent, replace_item
+from cli.client.replacing import digest_or_absent, replace_item
 from datamodel.errors import ValidationError
 from datamodel.expressions import parse_condition
 from datamodel.expressions.digests import DIGEST_HEADER, DIGEST_TEXT, NEVER
@@ -124,7 +124,7 @@ def test_a_process_that_knows_no_digests_writes_nothing(table, monkeypatch):
     with pytest.raises(ValidationError, match="Invalid ConditionExpression"):
         parse_condition(DIGEST_TEXT, None)  # what an older storage node does
     table.hold(ITEM)
-    monkeypatch.setattr("cli.rewinding.replacing.DIGEST_HEADER", "x-unknown")
+    monkeypatch.setattr("cli.client.replacing.DIGEST_HEADER", "x-unknown")
     with pytest.raises(CommandFailed, match="cannot compare whole items"):
         table.replace(ITEM, OLD)
     assert table.item() == ITEM

@@ -3,9 +3,9 @@
 from contextlib import closing
 
 from cli.backups.past import Change
+from cli.client.replacing import digest_or_absent
 from cli.rewinding.deciding import Outcome, Rules
 from cli.rewinding.plans import Plan
-from cli.rewinding.replacing import digest_or_absent
 from cli.rewinding.report import Report
 from cli.rewinding.starts import Start
 from datamodel.items.items import encode_item

@@ -1,6 +1,7 @@
 """Puts or deletes one item, on the condition that it is still exactly the item that the caller knows."""
 
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -16,6 +17,19 @@ UPGRADE_WAIT_S: Final = 5.0
 
 class _Failure(msgspec.Struct, rename="pascal"):
     item: dict[str, Any] | None = None
+
+
+class Attempt(NamedTuple):
+    """How a write has ended.
+
+    Attributes:
+        found: If it was not done, the item that was there in place of the expected one; None if there was none.
+        units: If it was done, the write units that it took.
+    """
+
+    is_done: bool
+    found: Item | None = None
+    units: float = 0
 
 
 def digest_or_absent(item: Item | None) -> str:
@@ -36,6 +50,19 @@ def replace_item(
         Refused: The write is refused; `is_of_an_item` tells whether other items may still be taken.
         CommandFailed, Stopped: As `Endpoint.call` does.
     """
+    attempt = try_to_replace(endpoint, table, key, expected, wanted)
+    return attempt.is_done or digest_or_absent(attempt.found) == digest_or_absent(wanted)
+
+
+def try_to_replace(
+    endpoint: Endpoint,
+    table: str,
+    key: Item,
+    expected: str,
+    wanted: Item | None,
+    on_doubt: Callable[[], None] = lambda: None,
+) -> Attempt:
+    """Write as `replace_item` does, for a caller that goes on from another item. `on_doubt` is `Endpoint.call`'s."""
     operation, members = (
         ("DeleteItem", {"Key": key}) if wanted is None else ("PutItem", {"Item": wanted})
     )
@@ -45,21 +72,22 @@ def replace_item(
         "ConditionExpression": NEVER if expected else "attribute_not_exists(#key)",
         "ExpressionAttributeNames": {"#key": next(iter(key))},
         "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
+        "ReturnConsumedCapacity": "TOTAL",
     }
     headers = {DIGEST_HEADER: expected} if expected else None
     pauses = endpoint.with_retries(UPGRADE_WAIT_S).pauses()
     while True:
         try:
-            endpoint.call(operation, request, headers=headers)
+            answer = endpoint.call(operation, request, headers=headers, on_doubt=on_doubt)
         except Refused as refusal:
             if refusal.code == "ConditionalCheckFailedException":
-                found = digest_or_absent(msgspec.json.decode(refusal.body, type=_Failure).item)
-                if found != expected:
-                    return found == digest_or_absent(wanted)
+                found = msgspec.json.decode(refusal.body, type=_Failure).item
+                if digest_or_absent(found) != expected:
+                    return Attempt(False, found)
             elif "Invalid ConditionExpression" not in refusal.reason:
                 raise
         else:
-            return True
+            return Attempt(True, units=answer.get("ConsumedCapacity", {}).get("CapacityUnits", 0))
         pauses.wait(
             f"{endpoint.url} cannot compare whole items: it must be Quorate,"
             f" and proxies must pass on the header {DIGEST_HEADER}"
