@@ -62,7 +62,7 @@ def try_to_replace(
     wanted: Item | None,
     on_doubt: Callable[[], None] = lambda: None,
 ) -> Attempt:
-    """Write as `replace_item` does, for a caller that goes on from another item. `on_doubt` is `Endpoint.call`'s."""
+    """Write as `replace_item` does, and return the item that was in the way. `on_doubt` is `Endpoint.call`'s."""
     operation, members = (
         ("DeleteItem", {"Key": key}) if wanted is None else ("PutItem", {"Item": wanted})
     )

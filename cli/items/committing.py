@@ -8,9 +8,10 @@ start from one position, only one can ever succeed: a repeated one, a late one, 
 
 The counts and the keys of refused items are part of that transaction. So what an attempt learns about an item has
 no effect unless the position was still the stored one, and each item is counted once.
+
+An application's write fails if it meets such a transaction. So all that can be repeated goes by `single_writes.py`.
 """
 
-import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -82,17 +83,13 @@ class Committer:
         states: JobTable,
         job: Job,
         pace: Pace,
-        refused_max: int,
     ) -> None:
-        """Create it for a job that `states` has taken. It stops after more than `refused_max` refused items."""
+        """Create it for a job that `states` has taken."""
         self._endpoint = endpoint
         self._task = task
         self._states = states
         self._job = job
         self._pace = pace
-        self._refused_max = refused_max
-        self._refused = 0
-        self._lock = threading.Lock()
         # A batch takes at most a second's share of the pace.
         by_units = max(pace.units // UNITS_OF_AN_ITEM, 1)
         self._batch_items = int(min(BATCH_ITEMS, by_units, pace.rate))
@@ -114,13 +111,8 @@ class Committer:
                 continue
             except _PositionMoved:
                 # An attempt whose answer was lost has succeeded. It may have had other items than the last one.
-                reached, is_last = self._states.held_position(self._job, segment), True
-                if reached.commits <= position.commits:
-                    raise CommandFailed(
-                        f"the progress of the job {self._job.name} has gone back: the endpoint has lost writes"
-                    ) from None
+                reached, is_last = self._states.position_beyond(self._job, segment, position), True
             yield reached
-            self._count_refused(reached.counts.refused - position.counts.refused)
             if is_last:
                 return
             position, left, read = reached, left[size:], read + size
@@ -147,7 +139,7 @@ class Committer:
         if items:
             self._pace.take(len(items), expected)
         request = {
-            "TransactItems": moves + self._task.writes(items),
+            "TransactItems": moves + [{"Update": self._task.write(item)} for item in items],
             "ReturnConsumedCapacity": "TOTAL",
         }
         answer = self._endpoint.call("TransactWriteItems", request)
@@ -185,11 +177,3 @@ class Committer:
             else:
                 raise CommandFailed(f"{refusal}: {text}")
         return len(batch.items) < len(items)
-
-    def _count_refused(self, items: int) -> None:
-        with self._lock:
-            self._refused += items
-            if self._refused > self._refused_max:
-                raise CommandFailed(
-                    f"the table has refused more than {self._refused_max} items (--max-refused)"
-                )

@@ -1,11 +1,11 @@
 """What is stored of a job of `quorate items`, and the table that holds it.
 
-The state table is at the same endpoint as the items, because a transaction must write to both. A job has a row of
+The state table is at the same endpoint as the items, because a transaction may write to both. A job has a row of
 its own, a row for each segment, and rows with the keys of refused items. docs/understand/formats.md describes them.
 
 Only the holder of a segment's row can move its position. A process that resumes a job makes itself the holder at
-once, without a lease and without a clock. From then on every write of an earlier process fails, whether that
-process is still running or its last request is still on its way.
+once, without a lease and without a clock. From then on every transaction of an earlier process fails, whether that
+process is still running or its last request is still on its way. Of single writes, it can finish one batch.
 """
 
 import copy
@@ -134,15 +134,15 @@ class JobTable:
             return
         if self._endpoint.is_aws:
             raise CommandFailed(
-                f"{self._table_name} is a strong table, and at AWS those have no transactions, which a job needs"
+                f"{self._table_name} is a strong table, and at AWS those have no transactions"
             )
         if (states := describe(self._endpoint, ITEMS_STATE_TABLE)) is None:
             self._create_table()
         if states is None or states.get("MultiRegionConsistency") != "STRONG":
             raise CommandFailed(
                 f"{self._table_name} is a strong table, and no transaction can also write the job's position to "
-                f"the regional table {ITEMS_STATE_TABLE}. Make that one strong too, which rules out such jobs on "
-                f"regional tables, or make {self._table_name} regional meanwhile"
+                f"the regional table {ITEMS_STATE_TABLE}. Make that one strong too, which rules out such updates "
+                f"of regional tables, or make {self._table_name} regional meanwhile"
             )
 
     def add(self, job: Job) -> None:
@@ -179,6 +179,32 @@ class JobTable:
             raise _taken_over(job)
         return self._decode(row, Position)
 
+    def position_beyond(self, job: Job, segment: int, before: Position) -> Position:
+        """Return the stored position after a move from `before` has failed its condition. Raises `JobLost`.
+
+        If this process still holds the segment, an attempt whose answer was lost has succeeded.
+        """
+        reached = self.held_position(job, segment)
+        if reached.commits <= before.commits:
+            raise CommandFailed(
+                f"the progress of the job {job.name} has gone back: the endpoint has lost writes"
+            )
+        return reached
+
+    def store(
+        self,
+        job: Job,
+        segment: int,
+        before: Position,
+        position: Position,
+        refused: Sequence[RefusedItem],
+    ) -> Position:
+        """Store the position that follows the stored one `before`, and return it. Raises `JobLost`."""
+        position = msgspec.structs.replace(position, commits=before.commits + 1)
+        if self._transact(self.move(job, segment, position, refused)):
+            return position
+        return self.position_beyond(job, segment, before)
+
     def move(
         self, job: Job, segment: int, position: Position, refused: Sequence[RefusedItem]
     ) -> list[Members]:
@@ -192,9 +218,15 @@ class JobTable:
         return [put, self._put(row_name, refused)] if refused else [put]
 
     def refused(self, job: Job) -> list[RefusedItem]:
-        """Return all items that were refused in a job."""
+        """Return the items that were refused in a job, until `forget_refused` removes them."""
         rows = self._rows(f"{job.run_id}/refused/")
         return [each for row in rows for each in self._decode(row, list[RefusedItem])]
+
+    def forget_refused(self) -> None:
+        """Remove the keys of refused items from all finished jobs of the table. Their counts stay."""
+        for job in self.jobs():
+            if job.finished_at:
+                self._delete_rows(f"{job.run_id}/refused/")
 
     def finish(self, job: Job) -> None:
         """Note that all segments are done."""
@@ -215,9 +247,12 @@ class JobTable:
         is_removed = self._transact([{"Delete": each} for each in deletes])
         if not is_removed and any(each.run_id == job.run_id for each in self.jobs()):
             return False
-        for row in self._rows(f"{job.run_id}/"):
-            self._endpoint.call("DeleteItem", self._request(row["row_name"]["S"]))
+        self._delete_rows(f"{job.run_id}/")
         return True
+
+    def _delete_rows(self, prefix: str) -> None:
+        for row in self._rows(prefix):
+            self._endpoint.call("DeleteItem", self._request(row["row_name"]["S"]))
 
     def _if_held_at(self, commits: int) -> Members:
         return {

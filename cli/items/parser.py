@@ -14,6 +14,7 @@ from cli.client.flags import (
     add_pace,
     add_parallel,
     add_placeholders,
+    add_transform,
     add_write_to_follower,
 )
 from runtime.settings.flags import selecting, whole_number
@@ -51,12 +52,11 @@ def add_items(commands: Any) -> None:
     _add_selection(delete, has_index=True)
     _add_writing(delete)
 
-    update = add("update", "update each item that matches, once", _EXIT_CODES)
+    update = add("update", "update the items that match", _EXIT_CODES)
     selecting(
-        update.add_argument(
-            "--update-expression", required=True, metavar="TEXT", help="the change to each item"
-        )
+        update.add_argument("--update-expression", metavar="TEXT", help="the change to each item")
     )
+    add_transform(update, "to leave it as it is")
     _add_selection(update, has_index=False)
     _add_writing(update)
 
@@ -126,6 +126,8 @@ def _job_name(text: str) -> str:
 
 
 def _run(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
+    if flags.action == "update" and (flags.update_expression is None) == (flags.transform is None):
+        parser.error("give either --update-expression or --transform")
     if "all_items" in flags:
         selects = (flags.filter_expression, flags.key_condition_expression) != (None, None)
         if selects and flags.all_items:

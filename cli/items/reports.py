@@ -29,8 +29,10 @@ class Report:
         job: The name of the stored job; empty if there is none.
         counts: Those of the whole job, earlier runs included. After a failure, one more batch of each segment may
             have been written.
+        unsettled: The items of those batches, as far as they are known.
         is_complete: Whether every segment was read to its end.
         was_finished: Whether the job was finished before this run, which has then written nothing.
+        matching_now: For a deletion that had nothing left to do, the items that match all the same.
         failure: Why the run has stopped early.
     """
 
@@ -39,8 +41,10 @@ class Report:
     is_dry_run: bool
     job: str = ""
     counts: Counts = field(default_factory=Counts)
+    unsettled: int = 0
     is_complete: bool = False
     was_finished: bool = False
+    matching_now: int | None = None
     refused: list[RefusedItem] = field(default_factory=list)
     examples: list[Example] = field(default_factory=list)
     failure: str = ""
@@ -51,7 +55,7 @@ class Report:
         if self.failure or not self.is_complete:
             return EXIT_FAILED
         if self.is_dry_run:
-            return EXIT_NOT_WRITTEN if self.counts.matched else 0
+            return EXIT_NOT_WRITTEN if self.counts.matched > self.counts.unchanged else 0
         return EXIT_SOME_REFUSED if self.counts.refused else 0
 
     def as_json(self) -> str:
@@ -63,6 +67,7 @@ class Report:
             "dry_run": self.is_dry_run,
             "complete": self.is_complete,
             "finished_earlier": self.was_finished,
+            "matching_now": self.matching_now,
             **msgspec.to_builtins(self.counts),
             "refused_items": msgspec.to_builtins(self.refused),
             "examples": msgspec.to_builtins(self.examples),
@@ -83,16 +88,19 @@ class Report:
         for each in self.refused:
             yield f"{verb} {key_text(each.key)}: {each.reason}"
         if self.is_dry_run and self.is_complete:
+            due = counts.matched - counts.unchanged
+            unchanged = f", {_unchanged(counts)}" if counts.unchanged else ""
             refused = f", and {counts.refused:,} would be refused" if counts.refused else ""
             yield (
-                f"{self.table}: {counts.matched - counts.refused:,} of the {counts.read:,} items read would be"
-                f" {self.action}d{refused}. Nothing was written"
-                + (": add --yes" if counts.matched else "")
+                f"{self.table}: {due - counts.refused:,} of the {counts.read:,} items read would be"
+                f" {self.action}d{unchanged}{refused}. Nothing was written"
+                + (": add --yes" if due else "")
             )
         elif self.is_complete:
             yield f"{self.table}: {outcome_text(self.action, counts)}"
-        elif counts.matched and not self.is_dry_run:
-            yield f"{self.table}: not finished; so far {outcome_text(self.action, counts)}"
+        elif (counts.matched or self.unsettled) and not (self.is_dry_run or self.was_finished):
+            more = f"; up to {self.unsettled:,} more were sent" if self.unsettled else ""
+            yield f"{self.table}: not finished; so far {outcome_text(self.action, counts)}{more}"
 
 
 def outcome_text(action: str, counts: Counts) -> str:
@@ -100,6 +108,12 @@ def outcome_text(action: str, counts: Counts) -> str:
     if action == COUNT:
         return f"{counts.matched:,} counted"
     parts = [f"{counts.written:,} {action}d"]
+    if counts.unconfirmed:
+        parts[0] += (
+            f" ({counts.unconfirmed:,} unconfirmed: sent, and found done after an interruption)"
+        )
+    if counts.unchanged:
+        parts.append(_unchanged(counts))
     if counts.skipped:
         parts.append(f"{counts.skipped:,} skipped (gone or no longer matching)")
     if counts.refused:
@@ -126,6 +140,10 @@ def job_members(job: Job, counts: Counts) -> dict[str, Any]:
         "finished_at": iso_time(job.finished_at) if job.finished_at else None,
         **msgspec.to_builtins(counts),
     }
+
+
+def _unchanged(counts: Counts) -> str:
+    return f"{counts.unchanged:,} left alone (the function returned None or the same item)"
 
 
 def _change(example: Example) -> str:

@@ -38,7 +38,8 @@ def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
     if named is not None and named not in same:
         raise CommandFailed(
             f"the job {named.name} was started with other arguments, or on an earlier table of this name"
-            f" ({named.action}; {named.summary}). Give the same expressions, names and values, or another --job"
+            f" ({named.action}; {named.summary}). Give the same expressions, names, values and file, or another"
+            " --job"
         )
     if name is not None:
         if named is None and unfinished is not None and task.action != COUNT:

@@ -4,7 +4,7 @@ import argparse
 import json
 import secrets
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, TextIO
 
@@ -18,10 +18,19 @@ from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import confirm_write
 from cli.client.pacing import Pace, write_pace
 from cli.client.tables import ITEMS_STATE_TABLE, OtherTable, check_table_name, described
+from cli.client.transforms import Transform
 from cli.items.committing import Committer
 from cli.items.jobs import Job, JobLost, JobTable
 from cli.items.previewing import Preview
-from cli.items.reading import Counts, Reader, TakePage, count_page, total_of
+from cli.items.reading import (
+    Counts,
+    Position,
+    Reader,
+    TakePage,
+    count_page,
+    limit_refusals,
+    total_of,
+)
 from cli.items.reports import (
     EXIT_NOT_WRITTEN,
     Report,
@@ -30,6 +39,7 @@ from cli.items.reports import (
     outcome_text,
 )
 from cli.items.resuming import default_name, find_job
+from cli.items.single_writes import SingleWriter
 from cli.items.tasks import COUNT, DELETE, Expressions, Task
 from datamodel.formatting import iso_time
 
@@ -78,7 +88,7 @@ def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: Text
         if run.can_resume:
             run.progress.say(f"quorate: the same command resumes the job {report.job}")
     else:
-        run.forget_if_spent()
+        run.forget_what_is_spent()
     return code or report.exit_code
 
 
@@ -105,7 +115,9 @@ class _Run:
             flags.names,
             flags.values,
         )
-        task = self._task = Task(flags.action, described(endpoint, flags.table), expressions)
+        transform = None if given.get("transform") is None else Transform(flags.transform)
+        table = described(endpoint, flags.table)
+        task = self._task = Task(flags.action, table, expressions, transform)
         if task.table_name == ITEMS_STATE_TABLE and task.action != COUNT:
             raise CommandFailed(
                 f"{ITEMS_STATE_TABLE} holds the jobs' progress: see `quorate items forget`"
@@ -116,13 +128,19 @@ class _Run:
         self._reader = Reader(self._endpoint, task, flags.read_units, flags.parallel)
         self._states = JobTable(self._endpoint, task.table_name)
         self._job: Job | None = None
+        self._single_writer: SingleWriter | None = None
 
     def run(self) -> None:
         """Fill the report. Raises `CommandFailed`."""
+        if self._task.obstacle:
+            self._say(
+                f"this update must not be repeated, since {self._task.obstacle}. So it needs transactions, and"
+                " an application's write that meets one fails with TransactionConflictException"
+            )
         if self.report.is_dry_run:
             self._tell_of_jobs()
             preview = Preview(self._task)
-            self._read(preview.take_page)
+            self._read(preview.take_page, preview.attributes)
             self.report.examples, self.report.refused = preview.examples, preview.refused
         elif self._task.action == COUNT and self._flags.job is None:
             self._read(count_page)
@@ -130,48 +148,74 @@ class _Run:
             self._run_job()
         self.report.is_complete = True
 
-    def forget_if_spent(self) -> None:
-        """Remove the finished job of a deletion that has no name, since repeating it does no harm."""
+    def forget_what_is_spent(self) -> None:
+        """Once the report is out, remove the keys of refused items, and a deletion's job that has no name."""
         job = self._job
-        if job is not None and job.action == DELETE and job.name == default_name(self._task):
-            with suppress(CommandFailed):  # the next such deletion removes it
+        if job is None or job.action == COUNT:
+            return
+        with suppress(CommandFailed):  # a later job removes them
+            if job.action == DELETE and job.name == default_name(self._task):
                 self._states.forget(job)
+            self._states.forget_refused()
 
     def _run_job(self) -> None:
-        flags, states, report = self._flags, self._states, self.report
-        if self._task.action != COUNT:
+        states, report = self._states, self.report
+        if self._task.obstacle:
             states.check_can_transact_with(self._task.table)
         job = self._job = self._find_or_add_job()
         report.job = job.name
+        positions = states.positions(job) if job.finished_at else states.take(job)
+        is_all_stored = all(each.is_done for each in positions)
         if job.finished_at:
-            report.counts, report.was_finished = total_of(states.positions(job)), True
-            self._say(
-                f"the job {job.name} was finished at {iso_time(job.finished_at)}, with this result"
-            )
+            report.counts, report.was_finished = total_of(positions), True
+            self._say(f"the job {job.name} was finished at {iso_time(job.finished_at)}")
         else:
-            given = vars(flags)
-            pace = write_pace(
-                self._endpoint, self._task.table, given.get("rate"), given.get("write_units")
-            )
-            committer = Committer(
-                self._endpoint, self._task, states, job, pace, given.get("max_refused", 0)
-            )
-            self._reader.positions = states.take(job)
-            self._announce(job, pace)
-            self.can_resume = True
-            try:
-                self._read(committer.take_page)
-                self._check_stored(job)
-            except (JobLost, OtherTable):
-                self.can_resume = False
-                raise
-            except CommandFailed:
-                self._tidy_up(job)
-                raise
+            self._go_on(job, positions)
         if report.counts.refused:
             report.refused = states.refused(job)
         if not job.finished_at:
             states.finish(job)  # last, so that the same command can resume after any failure
+        if job.action == DELETE and is_all_stored:
+            self.can_resume, report.was_finished = False, True
+            self._check_still_deleted(job)
+
+    def _go_on(self, job: Job, positions: list[Position]) -> None:
+        endpoint, task, states, given = self._endpoint, self._task, self._states, vars(self._flags)
+        pace = write_pace(endpoint, task.table, given.get("rate"), given.get("write_units"))
+        take: TakePage
+        if task.obstacle or task.action == COUNT:
+            take = Committer(endpoint, task, states, job, pace).take_page
+        else:
+            writer = SingleWriter(endpoint, task, states, job, pace, given["parallel"], self._say)
+            writer.may_have_written = any(each.sent for each in positions)
+            self._single_writer, take = writer, writer.take_page
+        self._reader.positions = positions
+        self._announce(job, pace)
+        self.can_resume = True
+        try:
+            self._read(limit_refusals(take, given.get("max_refused", 0)))
+            self._check_stored(job)
+        except (JobLost, OtherTable):
+            self.can_resume = False
+            raise
+        except CommandFailed:
+            self._tidy_up(job)
+            raise
+
+    def _check_still_deleted(self, job: Job) -> None:
+        """Count the matches of a deletion whose result is a stored one. A rewind may have brought items back."""
+        reader = Reader(self._endpoint, self._task, self._flags.read_units, self._flags.parallel)
+        reader.run(
+            self._task.read_request(),
+            count_page,
+            lambda counts: self.progress.show(f"counting again: {counts.read:,} items read"),
+        )
+        matching = self.report.matching_now = total_of(reader.positions).matched
+        if matching > self.report.counts.refused:
+            raise CommandFailed(
+                f"{matching:,} items match now, and this run has deleted none, because the job {job.name} is"
+                " finished. A new --job NAME deletes them"
+            )
 
     def _check_stored(self, job: Job) -> None:
         """Raise unless the endpoint still has what it has acknowledged.
@@ -227,8 +271,10 @@ class _Run:
             if counts.refused:
                 self.report.refused = states.refused(job)
             has_nothing = not (counts.read if job.action == COUNT else counts.written)
+            if self._single_writer is not None and self._single_writer.may_have_written:
+                has_nothing = False
             if has_nothing and states.forget(job, only_at=self._reader.positions):
-                self.can_resume, self.report.job = False, ""
+                self.can_resume, self.report.job, self.report.unsettled = False, "", 0
 
     def _tell_of_jobs(self) -> None:
         """Say in a dry run if `--yes` would not start a new job."""
@@ -259,7 +305,7 @@ class _Run:
             limits += f" and {pace.units:,} write units"
         self._say(f"{text}, at {self._endpoint.url} with up to {limits} a second")
 
-    def _read(self, take: TakePage) -> None:
+    def _read(self, take: TakePage, further: Iterable[str] = ()) -> None:
         task, report, clock = self._task, self.report, self._endpoint.timing.monotonic_s
         began_at, before = clock(), total_of(self._reader.positions)
         # AWS refreshes a table's count only every six hours.
@@ -278,9 +324,10 @@ class _Run:
             )
 
         try:
-            self._reader.run(task.read_request(is_preview=report.is_dry_run), take, show)
+            self._reader.run(task.read_request(further), take, show)
         finally:
             report.counts = total_of(self._reader.positions)
+            report.unsettled = sum(len(each.sent) for each in self._reader.positions)
 
     def _say(self, text: str) -> None:
         self.progress.say(f"{self._task.table_name}: {text}")

@@ -16,8 +16,11 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of
 from cli.client.replicator_state import Key, identity_of
+from cli.client.transforms import Transform, TransformFailed
+from cli.items.repeating import obstacle_to_repeating
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import (
+    Condition,
     Update,
     check_placeholders,
     parse_condition,
@@ -31,6 +34,10 @@ COUNT: Final = "count"
 DELETE: Final = "delete"
 UPDATE: Final = "update"
 _PLACEHOLDER: Final = re.compile(r"[#:]\w+", re.ASCII)
+
+
+class UnfitResult(Exception):
+    """What a transform makes of an item must not be written. The text quotes nothing of the item."""
 
 
 class Expressions(NamedTuple):
@@ -51,13 +58,17 @@ class Task:
         action: `COUNT`, `DELETE` or `UPDATE`.
         source: The description of what is read: the table, or one of its global indexes.
         is_query: Whether the items are found by a Query, which has no segments.
-        update: The update, if the action is one.
+        update: The update expression, if there is one.
+        transform: The function that an update has in place of an expression.
+        obstacle: Why the update must not be repeated; empty if it may.
         values: The normal values of all expressions.
     """
 
-    def __init__(self, action: str, table: Members, given: Expressions) -> None:
+    def __init__(
+        self, action: str, table: Members, given: Expressions, transform: Transform | None = None
+    ) -> None:
         """Check all that can be checked without items. Raises `CommandFailed`."""
-        assert not (given.update and given.index_name), "an item could be met twice in an index"
+        assert not (action == UPDATE and given.index_name), "an item could be met twice in an index"
         self.action = action
         self.table = table
         self.table_name: str = table["TableName"]
@@ -69,6 +80,9 @@ class Task:
         self.source = table | index
         self._index_key_names = [each["AttributeName"] for each in index.get("KeySchema", ())]
         self.update: Update | None = None
+        self.transform = transform
+        self.obstacle = ""
+        self._filter: Condition | None = None
         with _explained():
             self.values = self._check()
             self._condition = self._write_condition()
@@ -92,6 +106,8 @@ class Task:
         # Without the URL: the table is the same behind every router.
         table = identity_of("", description)
         named = [self.action, table, texts, given.index_name, given.names or {}]
+        if self.transform is not None:
+            named.append(self.transform.digest)
         data = msgspec.json.encode(named, order="sorted") + comparable_item(self.values)
         return hashlib.sha256(data).hexdigest()
 
@@ -99,11 +115,13 @@ class Task:
     def summary(self) -> str:
         """The expressions in one line, without their values."""
         parts = {"index": self._given.index_name} | self._texts()
+        if self.transform is not None:
+            parts["transform"] = f"the file with the SHA-256 {self.transform.digest[:12]}..."
         shown = [f"{name}: {' '.join(text.split())}" for name, text in parts.items() if text]
         return "; ".join(shown) or "all items"
 
-    def read_request(self, *, is_preview: bool = False) -> Members:
-        """Return the Scan or Query. It asks only for keys, and for a preview also for what the update needs."""
+    def read_request(self, further: Iterable[str] = ()) -> Members:
+        """Return the Scan or Query. Except for a transform, it asks only for keys and `further` attributes."""
         given = self._given
         request: Members = {"TableName": self.table_name, "ConsistentRead": not self._is_global}
         if given.index_name:
@@ -111,10 +129,8 @@ class Task:
         projection = None
         if self.action == COUNT:
             request["Select"] = "COUNT"
-        else:
-            names = [*self._key_names, *self._index_key_names]
-            if is_preview and self.update is not None:
-                names += self.update.top_level_attributes
+        elif self.transform is None:
+            names = [*self._key_names, *self._index_key_names, *further]
             projection = ",".join(map(self._alias, dict.fromkeys(names)))
             request["Select"] = "SPECIFIC_ATTRIBUTES"
         return request | self._members(
@@ -123,16 +139,47 @@ class Task:
             ProjectionExpression=projection,
         )
 
-    def writes(self, items: Iterable[Item]) -> list[Members]:
-        """Return a transaction's actions for items that were read. Each fails unless its item still matches."""
+    def write(self, item: Item) -> Members:
+        """Return the update or deletion of an item that was read. It fails unless the item still matches."""
         members = self._members(
             ConditionExpression=self._condition, UpdateExpression=self._given.update
         )
-        kind = "Update" if self.action == UPDATE else "Delete"
-        return [
-            {kind: {"TableName": self.table_name, "Key": self.key_of(item), **members}}
-            for item in items
-        ]
+        return {"TableName": self.table_name, "Key": self.key_of(item), **members}
+
+    def matches(self, item: Item) -> bool:
+        """Return whether the filter takes a whole, normal item."""
+        return self._filter is None or self._filter.evaluate(item, self.values)
+
+    def transformed(self, item: Item) -> Item | None:
+        """Return what the transform makes of a whole item; None if the item is to stay as it is.
+
+        Raises `TransformFailed` or `UnfitResult`. After a crash the result may be read and transformed again,
+        so it is fit only if that would not change it.
+        """
+        result = self._changed(item)
+        if result is None:
+            return None
+        if any(result.get(name) != item[name] for name in self._key_names):
+            raise UnfitResult(
+                "the function changes the key: `quorate copy --transform` writes items under new keys"
+            )
+        try:
+            is_settled = not self.matches(result) or self._changed(result) is None
+        except TransformFailed:
+            is_settled = False
+        if not is_settled:
+            raise UnfitResult(
+                "the function cannot be repeated: it changes its own result, or fails on it. Return None for"
+                " an item that is done, or leave such items out by a filter"
+            )
+        return result
+
+    def _changed(self, item: Item) -> Item | None:
+        assert self.transform is not None
+        result = self.transform.apply(item, self._key_names)
+        return (
+            None if result is None or comparable_item(result) == comparable_item(item) else result
+        )
 
     def key_of(self, item: Item) -> Key:
         """Return the key of an item that was read."""
@@ -155,13 +202,14 @@ class Task:
         if given.key_condition is not None:
             parse_key_expression(given.key_condition, names).check_values(values)
         if given.filter is not None:
-            condition = parse_condition(given.filter, names, "FilterExpression")
-            condition.check_values(values)
-            self._check_projected(condition.top_level_attributes)
+            self._filter = parse_condition(given.filter, names, "FilterExpression")
+            self._filter.check_values(values)
+            self._check_projected(self._filter.top_level_attributes)
         if given.update is not None:
             self.update = parse_update(given.update, names)
             self.update.check_values(values)
             self.update.check_key(self._key_names)
+            self.obstacle = obstacle_to_repeating(given.update, self._names, values)
         # A placeholder that nothing uses may belong to a part of the filter that was forgotten.
         used = _placeholders(self._texts().values())
         used_names = {each for each in used if each.startswith("#")}

@@ -32,6 +32,7 @@ from tests.support.triggers import create_table, zipped
 RUN_BY_OTHERS = {
     "README.md": "tests/cluster/api/test_readme.py",
     "docs/run/add-a-team.md": "tests/local/quotas/test_manual.py",
+    "docs/run/changing-the-schema.md": "tests/local/items/test_manual.py",
     "docs/run/clients.md": "tests/cluster/api/test_readme.py",
     "docs/run/copying.md": "tests/cluster/backups/test_moving.py",
     "docs/run/damage.md": "tests/damage/test_manual.py",

@@ -39,9 +39,9 @@ class Database(LocalDatabase):
     `archive_store.content` has the archive's objects, and `buckets.make(name).content` those of a bucket.
     """
 
-    async def call(self, operation, region=HERE, **members):
+    async def call(self, operation, region=HERE, context=None, **members):
         done = asyncio.get_running_loop().create_future()
-        body, context = json.dumps(members).encode(), RequestContext(b"0" * 52)
+        body, context = json.dumps(members).encode(), context or RequestContext(b"0" * 52)
         self.dispatch(region, operation, body, context, lambda *reply: done.set_result(reply))
         status, answer = await done
         if status != 200:

@@ -176,8 +176,7 @@ def change_many_items(region):
     values = '--expression-attribute-values={":one": {"N": "1"}}'
     done = region.run("items", "update", "text", *flags, values, timeout_s=240)
     assert done.returncode == 4, done.stdout + done.stderr
-    state = client.scan(TableName="quorate-items-state")["Items"]
-    assert key("text", "items")["pk"]["S"] in str(state)
+    assert key("text", "items")["pk"]["S"] in done.stdout  # which is read from the state table
 
 
 def fail_a_trigger(region):

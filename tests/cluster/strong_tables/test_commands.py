@@ -101,16 +101,10 @@ def test_items_are_counted_copied_and_compared_through_any_region(things):
     assert values(things.clients[THERE], "plain") == values(things.clients[HERE])
 
 
-def test_a_job_on_many_items_needs_a_strong_state_table(things):
-    update = (
-        "items",
-        "update",
-        "things",
-        "--all-items",
-        "--update-expression",
-        "REMOVE x",
-        "--yes",
-    )
+def test_only_an_update_that_transacts_needs_a_strong_state_table(things):
+    job = ("items", "update", "things", "--all-items", "--yes")
+    succeeded(things.regions[HERE].run(*job, "--update-expression=REMOVE x"))
+    update = (*job, "--update-expression=ADD x :one", '--expression-attribute-values={":one": 1}')
     assert "things is a strong table" in things.regions[HERE].run(*update).stderr
     make_strong(things.clients, "quorate-items-state")
     succeeded(things.regions[HERE].run(*update))

@@ -16,6 +16,8 @@ from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint
 from cli.items.parser import add_items
 from cli.items.running import run_at
+from datamodel.expressions.digests import DIGEST_HEADER
+from router.request_context import RequestContext
 from runtime.process.key_files import KeyPair
 from runtime.settings.flags import FlagParser
 from tests.conformance.tables import create_request
@@ -23,7 +25,10 @@ from tests.local.database import HERE, Refused, started
 from tests.support.awkward_source import Clock
 
 Post = Callable[[str, dict], tuple[int, bytes]]
-"""Takes an operation and its request, and returns the status and the body of the answer."""
+"""Takes an operation and its request, and returns the status and the body of the answer.
+
+The request has the header with an item's digest as a member.
+"""
 
 
 class Ended(NamedTuple):
@@ -36,12 +41,22 @@ class Ended(NamedTuple):
         return json.loads(self.out)
 
 
+class _Context(RequestContext):
+    def __init__(self, digest: str):
+        super().__init__(b"0" * 52)
+        self._digest = digest
+
+    def item_digest(self) -> str:
+        return self._digest
+
+
 class _Transport:
     def __init__(self, post: Post):
         self._post = post
 
     def post(self, headers, body):
-        return self._post(headers["x-amz-target"].partition(".")[2], json.loads(body))
+        request = json.loads(body) | {k: v for k, v in headers.items() if k == DIGEST_HEADER}
+        return self._post(headers["x-amz-target"].partition(".")[2], request)
 
     def close(self):
         pass
@@ -64,7 +79,8 @@ class Served:
         self._numbers = count()
 
     def call(self, operation: str, **members) -> dict:
-        return self._wait(self._database.call(operation, **members))
+        context = _Context(members.pop(DIGEST_HEADER, ""))
+        return self._wait(self._database.call(operation, context=context, **members))
 
     def post(self, operation: str, request: dict) -> tuple[int, bytes]:
         try:
@@ -93,7 +109,7 @@ class Served:
                 return items
             start = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
 
-    def items(self, *words: str, post: Post | None = None) -> Ended:
+    def items(self, *words: str, post: Post | None = None, out: io.StringIO | None = None) -> Ended:
         """Run `quorate items`. Its requests go to `post`, if that is given."""
         endpoint = Endpoint(
             "http://localhost",
@@ -103,7 +119,7 @@ class Served:
             timing=self.clock.timing(),
             transport=_Transport(post or self.post),
         )
-        out, err = io.StringIO(), io.StringIO()
+        out, err = out or io.StringIO(), io.StringIO()
         try:
             code = run_at(endpoint, _parser().parse_args(["items", *words]), out, err)
         except CommandFailed as error:

@@ -4,12 +4,14 @@ import json
 from collections.abc import Iterator
 from itertools import count
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from cli.base.failures import CommandFailed
 from cli.client.tables import ITEMS_STATE_TABLE
 from cli.items.jobs import JobTable
+from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
@@ -57,7 +59,11 @@ def before_first_write(database: Served, act):
 
     def post(operation, request):
         actions = request.get("TransactItems", ())
-        if acts and any("Update" in each or "Delete" in each for each in actions):
+        is_single = operation in ("PutItem", "UpdateItem", "DeleteItem")
+        if acts and (
+            any("Update" in each for each in actions)
+            or (is_single and request["TableName"] != ITEMS_STATE_TABLE)
+        ):
             acts.pop()()
         return database.post(operation, request)
 
@@ -169,6 +175,83 @@ def test_refused_items_are_named_and_the_others_are_updated(database):
         r'refused {"pk":{"S":"\u001b[2J\u202e"}}: An operand in the update expression has an incorrect data type',
         'refused {"pk":{"S":"full"}}: Item size to update has exceeded the maximum allowed size',
     ]
+
+
+def test_the_keys_of_refused_items_are_kept_until_the_end_of_their_job_has_named_them(database):
+    table = database.table([item(pk="a", sk=sk, n="text") for sk in range(60)], "SN")
+    words = ("update", table, *ADD, "--yes", "--job=j", "--json")
+    with mock.patch.object(JobTable, "finish", side_effect=Killed), pytest.raises(Killed):
+        database.items(*words)
+    assert "incorrect data type" in str(state_rows(database, table))
+    assert len(database.items(*words).report["refused_items"]) == 60
+    assert "sk" not in str(state_rows(database, table)).replace("skipped", "")
+    again = database.items(*words)
+    assert (again.code, again.report["refused"], again.report["refused_items"]) == (4, 60, [])
+
+
+@pytest.mark.parametrize("is_finished", [True, False], ids=["finished", "killed at its end"])
+def test_a_deletion_that_is_repeated_counts_again_and_fails_if_items_are_back(
+    database, is_finished
+):
+    table = database.table(numbered())
+    words = ("delete", table, *ODD, "--yes", "--job=purge")
+    if is_finished:
+        for _ in range(2):
+            assert database.items(*words)[:2] == (0, f"{table}: 30 deleted\n")
+    else:
+        with mock.patch.object(JobTable, "finish", side_effect=Killed), pytest.raises(Killed):
+            database.items(*words)
+    database.put(table, numbered())
+    code, out, err = database.items(*words)
+    assert (code, out, "30 items match now" in err, "resumes" in err) == (1, "", True, False)
+    report = database.items(*words, "--json").report
+    assert (report["matching_now"], report["complete"]) == (30, False)
+    assert len(database.scan(table)) == 60
+    assert database.items(*words[:-1], "--job=again")[:2] == (0, f"{table}: 30 deleted\n")
+
+
+@pytest.mark.parametrize(
+    ("update", "refused"), [("SET n = :one", 4), ("REMOVE g SET n = :one", 0), ("SET g = n", 6)]
+)
+def test_a_dry_run_counts_the_items_that_a_global_index_s_key_fails(database, update, refused):
+    old = [{"NULL": True}, 5, "", "x" * 2049, "x" * 2048, "fine"]
+    table = database.table([item(pk=f"k{at}", n=0, g=g) for at, g in enumerate(old)])
+    database.call(
+        "UpdateTable",
+        TableName=table,
+        AttributeDefinitions=INDEX["AttributeDefinitions"],
+        GlobalSecondaryIndexUpdates=[{"Create": INDEX["GlobalSecondaryIndexes"][0]}],
+    )
+
+    def is_active() -> bool:
+        (index,) = database.call("DescribeTable", TableName=table)["Table"][
+            "GlobalSecondaryIndexes"
+        ]
+        return index["IndexStatus"] == "ACTIVE"
+
+    wait_until(is_active, 60, "the index")
+    words = ("update", table, "--update-expression", update, "--json", *values(one=1))
+    words += ("--filter-expression", "n < :one")
+    dry, real = database.items(*words).report, database.items(*words, "--yes").report
+    assert (dry["refused"], real["refused"]) == (refused, refused)
+    assert all(each in real["refused_items"] for each in dry["refused_items"])
+
+
+def test_a_dry_run_counts_the_items_that_a_local_index_s_key_fails(database):
+    keys = [{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "l", "KeyType": "RANGE"}]
+    table = database.table(
+        [item(pk="a", sk=str(at), n=n) for at, n in enumerate(["x" * 1024, "x" * 1025, 1])],
+        "SS",
+        AttributeDefinitions=[
+            {"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk", "l")
+        ],
+        LocalSecondaryIndexes=[
+            {"IndexName": "byl", "KeySchema": keys, "Projection": {"ProjectionType": "KEYS_ONLY"}}
+        ],
+    )
+    words = ("update", table, "--update-expression", "SET l = n", "--all-items", "--json")
+    dry, real = database.items(*words).report, database.items(*words, "--yes").report
+    assert (dry["refused"], dry["refused_items"]) == (2, real["refused_items"])
 
 
 def test_items_that_are_too_large_for_one_transaction_take_several(database):

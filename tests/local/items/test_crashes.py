@@ -4,6 +4,8 @@ A scenario is a function of its seed: the command runs with one thread, and the 
 second process act between its requests.
 """
 
+import io
+import json
 import random
 from collections.abc import Iterator
 from itertools import count
@@ -42,6 +44,7 @@ class Scenario:
     Attributes:
         frozen: How often the command had updated an item when a writer closed or deleted it.
         late: Requests that are on their way.
+        named: The refused items in the first complete report. The keys are not kept after that.
     """
 
     def __init__(self, database: Served, seed: int, faults: float = 0.0):
@@ -63,6 +66,7 @@ class Scenario:
             ]
         )
         self.has_died = False
+        self.named: list[dict] = []
 
     def run(self, dies_at: int = -1, death: str = "", *, may_meet: bool = False) -> Ended | None:
         """Run the command once. Returns None if it was killed."""
@@ -85,11 +89,16 @@ class Scenario:
                 self.late.append((operation, request))
             raise Killed
 
+        out = io.StringIO()
         try:
-            return self.database.items("update", self.table, *UPDATE, "--parallel=1", post=post)
+            words = ("update", self.table, *UPDATE, "--parallel=1")
+            return self.database.items(*words, post=post, out=out)
         except Killed:
             self.database.clock.advance(5 * 3600)
             return None
+        finally:
+            if not self.named and (report := json.loads(out.getvalue() or "{}")).get("complete"):
+                self.named = report["refused_items"]
 
     def start_with_segments(self, segments: int) -> None:
         """Store the job and die, so that later runs have several segments and one thread."""
@@ -117,7 +126,7 @@ class Scenario:
         assert (ended.code, report["complete"]) == (4, True), ended
         assert report["written"] == sum(times.values()), "the report is wrong"
         assert report["matched"] == report["written"] + report["skipped"] + report["refused"]
-        refused = sorted(each["key"]["pk"]["S"] for each in report["refused_items"])
+        refused = sorted(each["key"]["pk"]["S"] for each in self.named)
         assert (refused, report["refused"]) == (sorted(self.wrong), len(self.wrong))
 
     def _carry(self, operation: str, request: dict) -> tuple[int, bytes]:

@@ -10,8 +10,12 @@ from cli.base.progress import ProgressLine
 from cli.client.choosing import open_endpoint
 from cli.client.keys import key_text, parse_key
 from cli.client.pacing import default_units
+from cli.items.reading import MARKS_MAX, Counts, Position
+from cli.items.repeating import obstacle_to_repeating
 from cli.items.tasks import UPDATE, Expressions, Task
 from cli.main import build_parser, main
+from datamodel.errors import ValidationError
+from datamodel.expressions import parse_update
 
 TYPES = {"pk": "S", "sk": "N"}
 
@@ -21,6 +25,8 @@ TYPES = {"pk": "S", "sk": "N"}
     [
         ("delete t --yes", "say which items to delete"),
         ("update t --update-expression x --yes", "say which items to update"),
+        ("update t --all-items", "either --update-expression or --transform"),
+        ("update t --all-items --update-expression x --transform f.py", "give either"),
         ("delete t --all-items --filter-expression x", "--all-items contradicts"),
         ("update t --update-expression x --all-items --index-name i", "unrecognized arguments"),
         ("count t --expression-attribute-values {", "expected JSON or file://PATH"),
@@ -34,6 +40,60 @@ def test_wrong_usage_is_refused_before_any_request(capsys, tmp_path, words, mess
         main(["items", *words.split(), "--data-dir", str(tmp_path)])
     assert ending.value.code == 2
     assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("text", "is_repeatable"),
+    [
+        ("SET a = :n, m.x = :s REMOVE b", True),
+        ("SET a = b + :n", True),
+        ("SET a = b REMOVE b", True),
+        ("SET a = m.x REMOVE m", True),
+        ("SET m.y = m.x", True),
+        ("SET c = if_not_exists(c, a) REMOVE a", True),
+        ("SET c = if_not_exists(d, b)", True),
+        ("SET c = list_append(l, l)", True),
+        ("SET l[0].x = :n", True),
+        ("ADD s :s DELETE t :s", True),
+        ("ADD a :n", False),
+        ("SET a = :n ADD m.x :n", False),
+        ("SET #a = a + :n", False),
+        ("SET a = :n - a", False),
+        ("SET a = b, b = a", False),
+        ("SET c = a, a = :n", False),
+        ("SET c = if_not_exists(c, :n) + :n", False),
+        ("SET c = if_not_exists(b, :n) REMOVE b", False),
+        ("SET c = if_not_exists(d, a), a = :n", False),
+        ("SET c = m REMOVE m.x", False),
+        ("SET c = t DELETE t :s", False),
+        ("SET m.y = m", False),
+        ("SET l = list_append(l, l)", False),
+        ("SET l[9] = :n", False),
+        ("REMOVE l[0]", False),
+    ],
+)
+def test_an_update_is_called_repeatable_if_a_second_application_changes_nothing(
+    text, is_repeatable
+):
+    names, values = {"#a": "a"}, {":n": {"N": "7"}, ":s": {"SS": ["x"]}}
+    inner, both = {"M": {"x": {"N": "3"}}}, {"SS": ["x", "y"]}
+    item = {"a": {"N": "1"}, "b": {"N": "2"}, "m": inner, "l": {"L": [inner] * 2}, "t": both}
+    update = parse_update(text, names)
+    once = update.apply(item, values).item
+    try:
+        twice = update.apply(once, values).item
+    except ValidationError:
+        twice = once
+    assert (twice == once, not obstacle_to_repeating(text, names, values)) == (is_repeatable,) * 2
+
+
+@pytest.mark.parametrize("beyond", [0, 1])
+def test_marks_are_counted_when_they_are_too_many_and_at_the_end(beyond):
+    marks = list(map(str, range(MARKS_MAX + beyond)))
+    position = Position().sending(marks).moved({"pk": {"S": "a"}}, Counts())
+    assert (position.sent, position.counts.unconfirmed) == (tuple(marks[beyond:]), beyond)
+    end = position.moved(None, Counts())
+    assert (end.sent, end.counts.written) == ((), len(marks))
 
 
 def test_values_can_come_from_a_file(tmp_path):
