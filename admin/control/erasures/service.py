@@ -214,7 +214,8 @@ class ErasureService:
 def _described(
     table: TableDescription | None, row: ErasureRow, progress: ProgressRow
 ) -> admin_pb2.Erasure:
-    silent = [] if table is None or not progress.table_id else silent_regions(table, row, progress)
+    is_done_here = progress.is_settled and progress.table_id
+    silent = silent_regions(table, row, progress) if table is not None and is_done_here else []
     keys = sum(length == WHOLE for length, _ in row.keys.digests)
     return admin_pb2.Erasure(
         erasure_id=row.erasure_id,

@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from datamodel.items.erased_keys import NO_CUT
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
 from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
@@ -92,6 +93,10 @@ class ErasurePages:
         is_outside = request.start and not replica.start <= request.start < replica.end
         if is_outside or replica.feed.may_be_replaced:
             return WrongPartition(request.id, request.group)
+        for rule in request.rules if request.deletes else ():
+            # The cut is the latest of all clocks. No write behind the sweep may be stamped before it.
+            if (cut_us := dict(rule.cuts).get(0, NO_CUT)) != NO_CUT:
+                replica.deciding.follow(cut_us)
         self._flush()
         found = self._read(replica, request) if request.start else _Found(b"", [])
         if request.deletes and found.erased:

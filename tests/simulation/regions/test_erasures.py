@@ -1,17 +1,22 @@
 """A tenant is erased while clients update its items and processes are killed. Only Scans say what is left."""
 
 from itertools import count
+from unittest import mock
 
 import pytest
 
 from admin.control.access.gate import Gate
 from admin.control.erasures import eraser
+from admin.control.jobs import NotYet
+from admin.control.recovery.jobs import recovery_job
+from datamodel.items.erased_keys import ErasureRule
 from proto.admin_pb2 import DescribeErasuresRequest
+from runtime.cluster.catalog import insert
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.workers.erasures import pages
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.parts import finish
-from tests.simulation.patching import mutated, rewritten
+from tests.simulation.patching import mutated, no, rewritten
 from tests.simulation.regions.restores import TABLE, play
 
 PREFIX = "gone#"
@@ -106,10 +111,13 @@ def under_kills(scene, table, clusters, kills):
     fill(scene, table, clusters)
     updaters = Updaters(scene, clusters, table)
     scene.wait(0.3)
-    erase(scene, scene.a, table)
+    with mock.patch.object(eraser.Eraser, "_sweep", side_effect=NotYet("held back")):
+        erase(scene, scene.a, table)
+        scene.wait(4.0)  # so that updates meet old items after the cut
     rng = scene.world.rng
+    scene.until(lambda: state(scene, scene.a, table).deleted, "not-begun", every_s=0.01)
     for _ in range(kills):
-        scene.wait(0.4 * rng.random())
+        scene.wait(0.1 * rng.random())
         cluster = rng.choice(clusters)
         process = rng.choice((cluster.admins[0], rng.choice(cluster.nodes)))
         process.end(machine=False)
@@ -125,12 +133,12 @@ def under_kills(scene, table, clusters, kills):
         assert with_secret(cluster, table) == sorted(NEIGHBOURS), "an old attribute has survived"
     write_new(clusters[-1], GONE[-1], table)
     scene.wait(4.0)
-    found = [items_in(cluster, table) for cluster in clusters]
-    assert all(each == found[0] for each in found)
-    assert found[0][GONE[-1]]["v"] == {"N": "7"}
-    assert not found[0].keys() & set(GONE[4:-1])
+    scene.until(lambda: items_in(clusters[0], table) == items_in(clusters[-1], table), "differ")
+    found = items_in(scene.a, table)
+    assert found[GONE[-1]]["v"] == {"N": "7"}
+    assert not found.keys() & set(GONE[4:-1])
     report = state(scene, scene.a, table, counts=True)
-    assert (report.left, report.written_later) == (0, len(found[0].keys() & set(GONE)))
+    assert (report.left, report.written_later) == (0, len(found.keys() & set(GONE)))
 
 
 def regional(scene, kills=3):
@@ -252,5 +260,26 @@ def test_the_disks_are_not_confirmed_while_a_node_is_down():
         node.is_removed = False
         node.restart()
         await_done(scene, scene.a, "own")
+
+    play(script, 0, letters="ab")
+
+
+def test_a_recovery_repeats_the_erasure_and_takes_no_later_write():
+    def script(scene):
+        scene.create(scene.a, "own")
+        fill(scene, "own", [scene.a])
+        with mutated([(ErasureRule, "takes", no)]):  # as if the partition had lost the deletions
+            erase(scene, scene.a, "own")
+            await_done(scene, scene.a, "own")
+        scene.wait(8.0)
+        write_new(scene.a, GONE[1], "own")
+        assert state(scene, scene.a, "own", counts=True).left == len(GONE) - 1
+        admin = scene.a.admins[0]
+        catalog = admin.product.catalog
+        job = recovery_job(catalog.view.tables["own"], None, 0, 0, has_lost_items=True)
+        finish(admin, catalog.write([insert(job)]))
+        scene.until(lambda: with_secret(scene.a, "own") == sorted(NEIGHBOURS), "not-erased")
+        await_done(scene, scene.a, "own")
+        assert items_in(scene.a, "own").keys() & set(GONE) == {GONE[1]}
 
     play(script, 0, letters="ab")
