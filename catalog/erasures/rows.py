@@ -12,7 +12,6 @@ from typing import Final
 from catalog.json_rows import json_row_kind
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.erased_keys import ErasedKeys
-from datamodel.items.partial_items import open_item
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,16 +89,6 @@ def rows_prefix(table_name: str) -> str:
 def erases_key(erasures: Iterable[ErasureRow], value: AttributeValue, written_us: int) -> bool:
     """Whether one of the erasures takes an item with this partition key that was written at this time."""
     return any(written_us <= each.at_us and each.keys.matches(value) for each in erasures)
-
-
-def erases_item(
-    erasures: Iterable[ErasureRow], partition_name: str, body: bytes, written_us: int
-) -> bool:
-    """Like `erases_key`, for an item's normalised JSON. It is read only if an erasure is late enough."""
-    later = [each for each in erasures if written_us <= each.at_us]
-    if not later:
-        return False
-    return erases_key(later, open_item(body, (partition_name,))[partition_name], written_us)
 
 
 ERASURE_ROWS: Final = json_row_kind("erasure", ErasureRow, row_name)
