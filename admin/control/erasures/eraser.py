@@ -94,9 +94,15 @@ def may_hold(table: TableDescription | None, row: ErasureRow) -> bool:
     return table.replication is not None or table.created_ms * 1000 <= row.at_us
 
 
-async def repeat_erasures(catalog: CatalogClient, table_name: str) -> None:
-    """Have all erasures of a table carried out again, because its partitions have gone back in time."""
-    rows = await catalog.fetch_all(ProgressRow, rows_prefix(table_name))
+async def repeat_erasures(catalog: CatalogClient, table: TableDescription) -> None:
+    """Have a table's erasures carried out again, because its partitions have gone back in time.
+
+    Those of an earlier table of its name stay ended: a later time would take new writes out of that one's backups.
+    """
+    records = await catalog.fetch_all(ErasureRow, rows_prefix(table.name))
+    own = {row.erasure_id for row in records if may_hold(table, row)}
+    states = await catalog.fetch_all(ProgressRow, rows_prefix(table.name))
+    rows = (each for each in states if each.erasure_id in own)
     await _store(catalog, rows, rule="", is_swept=False, is_sent=False, is_settled=False)
 
 

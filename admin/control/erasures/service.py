@@ -126,7 +126,7 @@ class ErasureService:
         ]
 
     async def erase(self, request: admin_pb2.EraseRequest, context: Any) -> admin_pb2.EraseResponse:
-        """Record an erasure, unless the same keys are being deleted already."""
+        """Record an erasure, unless one of the same keys will take all that is written up to now."""
         name, platform = request.table_name, self._context.platform
 
         async def plan() -> WritePlan[str]:
@@ -136,8 +136,8 @@ class ErasureService:
             if reason := why_not_erasable(table) or why_no_secrets(self._catalog.view):
                 raise _Refused(reason)
             for row, progress in await self._erasures(name):
-                is_running = not (progress.is_swept or progress.is_settled)
-                if is_running and row.keys == _keys(table, request, row.keys.salt):
+                is_open = not (row.cuts or progress.is_settled)
+                if is_open and row.keys == _keys(table, request, row.keys.salt):
                     return [], row.erasure_id
             if not has_room(table, keys):
                 raise _Refused(

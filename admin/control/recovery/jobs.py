@@ -85,7 +85,7 @@ class RecoveryJobs(Feature):
         match job.step:
             case Step.BEGIN:
                 if job.args["items"]:
-                    await repeat_erasures(self._catalog, table.name)
+                    await repeat_erasures(self._catalog, table)
                     with suppress(NotYet):  # nothing can be archived now, which ends the window too
                         await self._begin_archive(table.table_id, "partitions were recovered")
                 return await self._go_on(replace(job, step=Step.CONFIGURE))

@@ -1,0 +1,83 @@
+"""Which later writes an erasure takes when it is asked for again, or repeated after a recovery."""
+
+import pytest
+
+from admin.control.access.gate import Gate
+from admin.control.erasures.eraser import Eraser
+from admin.control.jobs import NotYet
+from admin.control.recovery.jobs import recovery_job
+from catalog.erasures.rows import ErasureRow
+from proto.admin_pb2 import DescribeErasuresRequest
+from runtime.cluster.catalog import insert
+from tests.simulation.clusters.copies import call
+from tests.simulation.parts import finish
+from tests.simulation.patching import mutated
+from tests.simulation.regions.restores import play
+from tests.simulation.regions.test_erasures import (
+    GONE,
+    NEIGHBOURS,
+    await_done,
+    erase,
+    fill,
+    items_in,
+    write_new,
+)
+
+
+@pytest.fixture(autouse=True)
+def _no_gate(monkeypatch):
+    monkeypatch.setattr(Gate, "require", lambda *_: None)  # a scene calls admins without gRPC
+
+
+async def _held(*_):
+    raise NotYet("the test holds it")
+
+
+def catalog_of(scene):
+    return scene.a.admins[0].product.catalog
+
+
+def records(scene):
+    return list(catalog_of(scene).view.rows(ErasureRow).values())
+
+
+def test_a_second_request_takes_what_was_written_after_the_cut_of_the_first():
+    def is_done(scene):
+        admin, request = scene.a.admins[0], DescribeErasuresRequest(table_name="own")
+        found = finish(admin, admin.product.api.DescribeErasures(request, None)).erasures
+        return all(each.is_settled for each in found)
+
+    def script(scene):
+        scene.create(scene.a, "own")
+        fill(scene, "own", [scene.a])
+        with mutated([(Eraser, "_sweep", _held)]):
+            with mutated([(Eraser, "_cut", _held)]):
+                assert erase(scene, scene.a, "own") == erase(scene, scene.a, "own")
+            scene.until(lambda: records(scene)[0].cuts, "no-cut")
+            scene.wait(2.0)
+            write_new(scene.a, GONE[1], "own")
+            erase(scene, scene.a, "own")
+        scene.until(lambda: is_done(scene), "not-erased")
+        assert sorted(items_in(scene.a, "own")) == sorted(NEIGHBOURS)
+
+    play(script, 0, letters="ab")
+
+
+def test_the_recovery_of_a_namesake_leaves_the_past_of_the_erased_table_alone():
+    def script(scene):
+        scene.create(scene.a, "own")
+        fill(scene, "own", [scene.a])
+        erase(scene, scene.a, "own")
+        await_done(scene, scene.a, "own")
+        before, catalog = records(scene), catalog_of(scene)
+        scene.wait(5.0)
+        call(scene.a, "DeleteTable", TableName="own")
+        scene.until(lambda: "own" not in catalog.view.tables, "not-deleted")
+        scene.create(scene.a, "own")
+        job = recovery_job(catalog.view.tables["own"], None, 0, 0, has_lost_items=True)
+        finish(scene.a.admins[0], catalog.write([insert(job)]))
+        scene.wait(5.0)
+        scene.until(lambda: job.job_id not in catalog.view.jobs, "not-recovered")
+        assert records(scene) == before
+
+    play(script, 0, letters="ab")
