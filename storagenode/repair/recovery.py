@@ -148,7 +148,7 @@ class Recovery:
         held = self._node.groups
         logs = [held.logs[group] for group in groups if group in held.logs]
         owns = [each.own for each in logs if not each.replica.status.fault]
-        rafts = [own.raft for own in owns if own is not None]
+        rafts: list[Group] = [own.raft for own in owns if own is not None]
         for shared in held.shared.values():
             # A partition that has kept a majority may have gone on with other entries than those here.
             partitions = {group for group, each in shared.partitions.items() if shared.has(each)}
