@@ -150,7 +150,9 @@ class ErasureService:
             row = ErasureRow(
                 name, platform.random_bytes(ID_BYTES).hex(), keys, now_us, 1, now_us, regions
             )
-            return [insert(row), unchanged(table)], row.erasure_id
+            # With the table's id from the start, the record is raised even if the table goes before the first step.
+            begun = ProgressRow(name, row.erasure_id, table.table_id)
+            return [insert(row), insert(begun), unchanged(table)], row.erasure_id
 
         async with _answering(context, name):
             erasure_id = await self._catalog.change(plan, ATTEMPTS_MAX)

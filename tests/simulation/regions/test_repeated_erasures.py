@@ -1,4 +1,4 @@
-"""Which later writes an erasure takes when it is asked for again, or repeated after a recovery."""
+"""Up to when an erasure reaches if it is asked for again, repeated after a recovery, or loses its table."""
 
 import pytest
 
@@ -79,5 +79,22 @@ def test_the_recovery_of_a_namesake_leaves_the_past_of_the_erased_table_alone():
         scene.wait(5.0)
         scene.until(lambda: job.job_id not in catalog.view.jobs, "not-recovered")
         assert records(scene) == before
+
+    play(script, 0, letters="ab")
+
+
+def test_a_table_that_goes_before_the_first_step_is_erased_up_to_its_end():
+    def script(scene):
+        scene.create(scene.a, "own")
+        fill(scene, "own", [scene.a])
+        with mutated([(Eraser, "_advance", _held)]):
+            erase(scene, scene.a, "own")
+            scene.wait(5.0)
+            assert set(GONE) < items_in(scene.a, "own").keys()
+            call(scene.a, "DeleteTable", TableName="own")
+            scene.until(lambda: "own" not in catalog_of(scene).view.tables, "not-deleted")
+        await_done(scene, scene.a, "own")
+        (row,) = records(scene)
+        assert row.at_us > row.asked_us + 5_000_000, "its last backup would give the items back"
 
     play(script, 0, letters="ab")
