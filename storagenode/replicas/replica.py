@@ -45,6 +45,7 @@ from storagenode.replicas.log_entries import (
     Split,
     decode_entry,
     encode_applied,
+    version_for,
 )
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.reads.transactional_reads import DELETIONS, deletion_part
@@ -349,6 +350,8 @@ class Replica:
             self._on_checkpoint(self)
 
     def _change_feed(self, change: FeedChange) -> None:
+        # A replica that has read a checkpoint has the version of these rules already, so all keep it.
+        self._version = version_for(self.feed.rules, self._version)
         before, self.feed = self.feed, changed(self.feed, change)
         self.status.fence = self.feed.fence
         if change.rules is not None:
