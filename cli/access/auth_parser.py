@@ -211,11 +211,12 @@ def add_encryption(commands: Any) -> None:
         "--yes",
         "let `convert-keys` pause writes, end streams and running Scans, and change TableIds",
     )
-    parser.add_argument(
+    cancel = parser.add_argument(
         "--cancel",
         action="store_true",
         help="with `convert-keys`: give up the conversion of the named tables while they are being copied",
     )
+    typed_only(cancel)
     parser.add_argument(
         "--timeout",
         type=seconds,

@@ -78,7 +78,7 @@ class Terminal(Process):
             mock.patch.object(wholeness, "wait_until_whole", wait),
             mock.patch.object(cli, "build_parser", _parser),
             mock.patch.object(connection, "_open_channel", return_value=nullcontext(self)),
-            mock.patch.object(connection, "_keys", return_value=()),
+            mock.patch.object(connection, "find_key", return_value=(None, "")),
             mock.patch("time.sleep", self._sleep),
             redirect_stdout(out),
             redirect_stderr(errors),
