@@ -13,7 +13,8 @@ from tests.upgrade.releases import PREVIOUS, check_out
 
 def test_regions_of_both_releases_end_alike(tmp_path):
     check_out(PREVIOUS, tmp_path / "old")
-    with sharing_sessions(tmp_path, tmp_path / "old") as (new, old):
+    # The old region makes the table, since it can have none with a secret.
+    with sharing_sessions(tmp_path, tmp_path / "old") as (old, new):
 
         def await_both(expected):
             # After a minute a region would delete the other's items itself, and hide an expiry that it refused.

@@ -41,9 +41,9 @@ class Region(LocalCluster):
 
 
 @contextmanager
-def sharing_sessions(directory, second_source=ROOT):
-    """Two regions with a global table whose items expire."""
-    first, second = Region(directory, HERE, ROOT), Region(directory, THERE, second_source)
+def sharing_sessions(directory, first_source=ROOT):
+    """Two regions with a global table whose items expire. The first makes it."""
+    first, second = Region(directory, HERE, first_source), Region(directory, THERE, ROOT)
     with ExitStack() as running:
         for region in (first, second):
             running.callback(region.stop)
