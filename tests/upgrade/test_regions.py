@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.harness import ROOT
+from tests.cluster.table_secrets import is_upgrading
 from tests.upgrade.regions import (
     A,
     B,
@@ -30,6 +30,7 @@ pytestmark = pytest.mark.timeout(1200)
 FEW = {f"item {n}": n for n in range(20)}
 MANY = {f"item {n}": n for n in range(12_000)}
 """Each restart or new leader copies a page of 500 at once, whatever the rate. These outlast many of them."""
+STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 
 
 @pytest.fixture(scope="module")
@@ -117,12 +118,18 @@ def mixed(tmp_path_factory, old):
     """An upgraded region, an older one, and one in which only the router is older."""
     directory = tmp_path_factory.mktemp("mixed")
     regions = {
-        "new": Region(directory, A, ROOT),
+        "new": Region(directory, A, old),
         "old": Region(directory, B, old),
         "half": Region(directory, C, old),
     }
     with linked(*regions.values()):
+        new = regions["new"]
+        # Its later tables have a secret, which keeps the others from being their replicas.
+        new.create("new-old-half", FEW)
+        new.create("new-old", StreamSpecification=STREAM)
+        new.upgrade(*ORDER)
         regions["half"].upgrade("storagenode", "admin")
+        until(lambda: not is_upgrading(new), "the end of the upgrade")
         yield regions
 
 
@@ -144,7 +151,8 @@ def test_replicas_come_and_go_between_releases(mixed, table):
         assert target.items(table) == model
         await_replicas(table, source, target, *others)
 
-    first.create(table, model)
+    if first is not mixed["new"]:
+        first.create(table, model)
     add(first, second)
     add(second, third, first)
     for units, region in enumerate(regions, 1000):
@@ -179,14 +187,21 @@ def test_replicas_come_and_go_between_releases(mixed, table):
     assert first.shown(table) is None
 
 
+@pytest.mark.parametrize("release", ["old", "half"])
+def test_a_table_with_a_secret_gets_no_replica_in_an_older_region(mixed, release):
+    new, other, table = mixed["new"], mixed[release], f"secret-{release}"
+    new.create(table)
+    with pytest.raises(ClientError, match=f"Upgrade all processes of {other.region} first"):
+        new.update(table, "Create", other)
+    assert (new.shown(table), other.shown(table)) == (("ACTIVE", {}), None)
+
+
 @pytest.mark.parametrize("table", ["new-old", "old-new"])
 def test_tables_of_version_2017_join_and_leave_between_releases(mixed, table):
     first, second = regions = [mixed[name] for name in table.split("-")]
     for region in regions:
-        region.create(
-            table,
-            StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"},
-        )
+        if region.shown(table) is None:
+            region.create(table, StreamSpecification=STREAM)
     group = [{"RegionName": each.region} for each in regions]
     first.db.create_global_table(GlobalTableName=table, ReplicationGroup=group)
 
