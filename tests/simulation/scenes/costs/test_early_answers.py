@@ -12,7 +12,7 @@ def test_a_write_is_answered_and_kept_although_its_leader_dies_at_the_engine(tmp
         counters = Counters(world, cluster)
         _, replica = counters.leader("a")
         engine, failed_at = replica._engine, []
-        write = engine.write
+        write = engine.write_behind
 
         def fail(mutations, **options):
             if DATA + counters.key("a") in dict(mutations):
@@ -20,7 +20,7 @@ def test_a_write_is_answered_and_kept_although_its_leader_dies_at_the_engine(tmp
                 raise Exited(9)
             write(mutations, **options)
 
-        engine.write = fail
+        engine.write_behind = fail
         assert counters.call("UpdateItem", addition("a"))[0] == 200
         assert len(failed_at) == 1
         assert counters.leader("a") is None, "the answer came from the dead leader"
