@@ -1,7 +1,7 @@
 # One image for all three kinds of process, the function runner and `quorate local`; the command says which:
-#   docker build -f deploy/Dockerfile -t quorate:1.0.0rc2 .
-#   docker run --rm quorate:1.0.0rc2 storagenode --help
-#   docker run --rm -p 127.0.0.1:8000:8000 quorate:1.0.0rc2 local
+#   docker build -f deploy/Dockerfile -t quorate:1.0.0rc3 .
+#   docker run --rm quorate:1.0.0rc3 storagenode --help
+#   docker run --rm -p 127.0.0.1:8000:8000 quorate:1.0.0rc3 local
 
 FROM python:3.11-slim AS base
 # The image has plyvel's own release, whose wheels are for x86-64 only. On ARM it is compiled, and uses the system's LevelDB.
@@ -22,7 +22,7 @@ RUN python -m venv /opt/quorate \
 FROM base
 LABEL org.opencontainers.image.title="Quorate" \
     org.opencontainers.image.description="An open, self-hosted DynamoDB" \
-    org.opencontainers.image.version="1.0.0rc2" \
+    org.opencontainers.image.version="1.0.0rc3" \
     org.opencontainers.image.licenses="Apache-2.0"
 RUN useradd --uid 10001 --no-create-home --shell /usr/sbin/nologin quorate \
     && install --directory --owner=quorate --group=quorate --mode=0750 /data /backups /buckets /disks/1 /disks/2 /disks/3

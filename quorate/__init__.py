@@ -16,4 +16,4 @@ is `quorate local`, and `_client/`, which has the typed client's parts.
 from typing import Final
 
 # The only place where the version is written by hand for Python; tests/packaging compares what must repeat it.
-__version__: Final = "1.0.0rc2"
+__version__: Final = "1.0.0rc3"

@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: admin
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -23,10 +23,10 @@ resources:
   - admin.yaml
   - router.yaml
 # Where your nodes find the image:
-#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:1.0.0rc2 .
-#   docker push registry.example.com/quorate:1.0.0rc2
-# Without a registry: `kind load docker-image quorate:1.0.0rc2`, `minikube image load quorate:1.0.0rc2`.
+#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:1.0.0rc3 .
+#   docker push registry.example.com/quorate:1.0.0rc3
+# Without a registry: `kind load docker-image quorate:1.0.0rc3`, `minikube image load quorate:1.0.0rc3`.
 images:
   - name: quorate
     newName: quorate
-    newTag: 1.0.0rc2
+    newTag: 1.0.0rc3

@@ -57,7 +57,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: router
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -60,7 +60,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: secrets
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

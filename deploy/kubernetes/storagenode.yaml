@@ -73,7 +73,7 @@ spec:
         topology.kubernetes.io/zone: zone-a
       containers:
         - name: storagenode
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -172,7 +172,7 @@ spec:
         topology.kubernetes.io/zone: zone-b
       containers:
         - name: storagenode
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -271,7 +271,7 @@ spec:
         topology.kubernetes.io/zone: zone-c
       containers:
         - name: storagenode
-          image: quorate:1.0.0rc2
+          image: quorate:1.0.0rc3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

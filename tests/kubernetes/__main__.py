@@ -333,7 +333,7 @@ def parse(argv: list[str]) -> argparse.Namespace:
         "--context", help="kubectl's name of the Kubernetes; without it nothing is done"
     )
     parser.add_argument(
-        "--image", default="quorate:1.0.0rc2", help="as the machines find it (quorate:1.0.0rc2)"
+        "--image", default="quorate:1.0.0rc3", help="as the machines find it (quorate:1.0.0rc3)"
     )
     parser.add_argument(
         "--next-image",
