@@ -1,6 +1,6 @@
 """What DynamoDB demands of a resource policy beyond IAM's grammar, and how revisions follow one another.
 
-Sources: findings DDB-TABLE-210, -211 and -356 (see docs/understand/conformance.md), and moto's tests against AWS.
+Sources: findings DDB-TABLE-210, -211 and -356 (see docs/testing/conformance.md), and moto's tests against AWS.
 """
 
 import json

@@ -26,7 +26,7 @@ A decision is stamped later than all its marks, and every participant learns tha
 a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0016).
 
 Every step may be repeated, late, or come from several coordinators at once: docs/decisions/0009 says why.
-docs/understand/transactions.pml is a model of the protocol.
+docs/testing/transactions.pml is a model of the protocol.
 """
 
 from typing import Final, Literal, TypeAlias

@@ -73,7 +73,7 @@ _SUMMARIES = {
     "resources.table_creation": "tables that are created at the same time",
 }
 BENCHMARKS = {name: Program(f"tests.bench.{name}", text) for name, text in _SUMMARIES.items()}
-"""The one list of benchmarks. A test holds the table in docs/understand/benchmarks.md to it."""
+"""The one list of benchmarks. A test holds the table in docs/testing/benchmarks.md to it."""
 
 SIZES = ("small", "normal", "full")
 

@@ -1,6 +1,6 @@
 """The transport of the transcripts in `access/`. It also knows `As`, `AdvanceClock`, IAM and STS.
 
-docs/understand/conformance.md describes the members of `As`.
+docs/testing/conformance.md describes the members of `As`.
 """
 
 import json

@@ -7,7 +7,7 @@
     PutItem {Item: {pk: {S: "<k>"}, x: {SS: []}}}
     ! ValidationException: One or more parameter values were invalid: An string set  may not be empty
 
-The whole grammar is in docs/understand/conformance.md.
+The whole grammar is in docs/testing/conformance.md.
 """
 
 import json

@@ -19,7 +19,7 @@ _PAGE = re.compile(
     """,
     re.VERBOSE,
 )
-_OTHER_PATH = re.compile(r"\bdocs/(?:run|understand|sources)/[\w./-]*\w")
+_OTHER_PATH = re.compile(r"\bdocs/(?:run|understand|testing|sources)/[\w./-]*\w")
 _DECISION = re.compile(r"\b[Dd]ecisions?[ /](\d{4})\b")
 _BREAK_IN_STRING = re.compile(r"""["']\n *f?["']""")
 _BREAK_IN_PROSE = re.compile(r"\n *(?:(?:#|//) )?")
@@ -68,7 +68,7 @@ def test_what_the_other_files_name_exists():
         ('"see docs/run/backups.md#"\n    f"{}"', "limits", "gone"),
         ("docs/decisions/{} has the reasons", "0001", "0000"),
         ("(decision\n# {})", "0001", "0000"),
-        ("docs/understand/{}.pml", "transactions", "gone"),
+        ("docs/testing/{}.pml", "transactions", "gone"),
     ],
 )
 def test_each_spelling_is_checked(spelling: str, right: str, wrong: str):

@@ -1,4 +1,4 @@
-"""The rigs and examples that docs/understand/rigs.md names exist, and each example's file uses its rig."""
+"""The rigs and examples that docs/testing/rigs.md names exist, and each example's file uses its rig."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).resolve().parents[1]
-TEXT = (TESTS.parent / "docs" / "understand" / "rigs.md").read_text()
+TEXT = (TESTS.parent / "docs" / "testing" / "rigs.md").read_text()
 NAME = re.compile(r"`([\w/]+\.py)::(\w+)`")
 ROWS = [line for line in TEXT.splitlines() if line.startswith("| `")]
 

@@ -10,7 +10,7 @@ import pytest
 from catalog.global_tables.members import Event, Member, State
 from tests.support.spin import assert_no_error, search
 
-MODEL = Path(__file__).parents[2] / "docs/understand/global-tables.pml"
+MODEL = Path(__file__).parents[2] / "docs/testing/global-tables.pml"
 
 pytestmark = pytest.mark.needs("spin", "gcc")
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.spin import assert_no_error, search
 
-MODEL = Path(__file__).parents[2] / "docs/understand/transactions.pml"
+MODEL = Path(__file__).parents[2] / "docs/testing/transactions.pml"
 
 pytestmark = pytest.mark.needs("spin", "gcc")
 

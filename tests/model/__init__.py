@@ -2,5 +2,5 @@
 
 `drawing/` makes a scenario from a seed, `notations/` writes its steps as requests, `drivers/` sends them, and
 `checking/` compares the answers with `reference/`. Only `drivers/` and `planted.py` import the product.
-Read `reference/steps.py` first, then `campaign.py`. The manual's page is docs/understand/model.md.
+Read `reference/steps.py` first, then `campaign.py`. The manual's page is docs/testing/model.md.
 """

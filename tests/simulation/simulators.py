@@ -1,4 +1,4 @@
-"""The one list of simulators. A test holds the table in docs/understand/simulation.md to it."""
+"""The one list of simulators. A test holds the table in docs/testing/simulation.md to it."""
 
 from pkgutil import resolve_name
 from typing import Any, NamedTuple

@@ -184,7 +184,7 @@ def test_the_reason_of_a_full_disk_is_quoted():
 def test_every_fault_has_its_script_and_is_documented():
     scripts = {path.name for path in (ROOT / "deploy" / "chaos").iterdir()}
     assert scripts == {*FAULTS, "run"}
-    text = (ROOT / "docs" / "understand" / "chaos.md").read_text()
+    text = (ROOT / "docs" / "testing" / "chaos.md").read_text()
     for name in FAULTS:
         path = ROOT / "deploy" / "chaos" / name
         assert path.stat().st_mode & stat.S_IXUSR

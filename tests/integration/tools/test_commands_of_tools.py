@@ -46,7 +46,7 @@ def test_the_list_has_every_program_of_its_folder(folder, programs):
     [("simulation.md", simulation.SIMULATORS), ("benchmarks.md", bench.BENCHMARKS)],
 )
 def test_the_docs_show_the_list_as_it_is(page, programs):
-    text = (ROOT / "docs" / "understand" / page).read_text("utf-8")
+    text = (ROOT / "docs" / "testing" / page).read_text("utf-8")
     table = re.search(r"^\| NAME \|.*\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
     assert table[1].splitlines() == table_rows(programs)
 
