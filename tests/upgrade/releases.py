@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.cluster.harness import ROOT
 
-PREVIOUS = "f4a6a62e"
-"""The previous release: the only one whose processes run beside today's."""
+PREVIOUS = "15a9db39"
+"""Release 1.0.0rc2: the only one whose processes run beside today's."""
 
 
 def python_of(source: Path) -> str:
