@@ -271,7 +271,5 @@ def draft_table(request: CreateTableInput, name: str, call: Call, now: int) -> T
     """Return the table that a request asks for, still without its id."""
     services = call.services
     table = new_table(request, name, table_id=0, uuid=new_uuid(call), now_ms=now)
-    secret = new_secret(
-        services.catalog.view, services.random_bytes, is_in_memory=services.is_in_memory
-    )
+    secret = new_secret(services.random_bytes, is_in_memory=services.is_in_memory)
     return with_secret(table, secret)

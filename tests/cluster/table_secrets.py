@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from catalog.rows import UPGRADING, SettingRow
+from catalog.rows import SettingRow
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime.cluster.catalog import CatalogClient
@@ -48,5 +48,5 @@ def stored_schema(cluster: LocalCluster, name: str) -> KeySchema:
 def is_upgrading(cluster: LocalCluster) -> bool:
     """Whether new tables get no secret yet, because older routers or admins may run."""
     return (
-        _ask(cluster, lambda catalog: catalog.fetch(SettingRow, UPGRADING, TIMEOUT_S)) is not None
+        _ask(cluster, lambda catalog: catalog.fetch(SettingRow, "upgrading", TIMEOUT_S)) is not None
     )

@@ -47,6 +47,11 @@ OF_OLD_FORMATS = re.compile(
 """What held a storage node at a format of releases 0.x, or spoke with one."""
 OF_PLAIN_ENTRIES = re.compile(r"grpc \S+\.EntryDigests(Request\.attributes|Chunk\.takes_ranges) ")
 """What storage nodes said to one another while an index entry's key held its item's key."""
+READ_BY_1_0_0RC1 = re.compile(
+    r"grpc \S+\.(SurveyChunk\.lists_clients|ApplyRequest\.departed_ms|FetchSnapshotRequest\.compares"
+    r"|ExchangeResponse\.horizon_us) "
+)
+"""What processes said to one another, and only those of 1.0.0rc1 read."""
 
 
 @pytest.fixture(scope="module")
@@ -61,5 +66,6 @@ def test_what_was_offered_is_still_there(today, kind):
     recorded -= set(filter(OF_0_X_REGIONS.match, recorded))
     recorded -= set(filter(OF_OLD_FORMATS.match, recorded))
     recorded -= set(filter(OF_PLAIN_ENTRIES.match, recorded))
+    recorded -= set(filter(READ_BY_1_0_0RC1.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

@@ -254,7 +254,7 @@ class RestoreJobs:
         source = table_of_text(planned.source)
         # Under its own name a strong table stays the same one, whose key schema the regions have.
         if not source.key_schema.secret and (source.strong is None or source.name != planned.name):
-            secret = new_secret(self._catalog.view, self._context.random_bytes, is_in_memory=False)
+            secret = new_secret(self._context.random_bytes, is_in_memory=False)
             draft = with_secret(draft, secret)
         counter, view = await fetch_counter(self._catalog), self._catalog.view
         try:

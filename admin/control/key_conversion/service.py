@@ -92,7 +92,7 @@ class KeyConversionService:
         reason = why_not_convertible(view, table)
         if reason := reason or await why_no_room(self._context.nodes, view, {table.table_id}):
             raise _Refused(reason)
-        secret = new_secret(view, random_bytes, is_in_memory=False)
+        secret = new_secret(random_bytes, is_in_memory=False)
         if table.replication is not None:
             return proposing_writes(table, secret, self._now_ms())
         return starting_writes(

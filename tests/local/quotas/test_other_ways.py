@@ -6,9 +6,7 @@ import pytest
 
 from admin.control.backups.imports.jobs import ImportJobs
 from admin.control.watching.limits import Usage, usages
-from catalog.rows import UPGRADING, SettingRow
 from proto.admin_pb2 import SetQuotaRequest
-from runtime.cluster.catalog import insert
 from runtime.cluster.quotas import quotas_in
 from runtime.history.queries import Reader
 from tests.conformance.tables import create_request
@@ -203,15 +201,6 @@ async def test_a_cluster_comes_back_with_its_quotas_and_with_tables_above_them(t
         view = new.admin.catalog.view
         assert view.tables["items"].write_units == 50_000
         assert quotas_in(view).limits == {"items": {"write_units": 5}}
-
-
-@on_loop
-async def test_no_quota_is_set_while_older_processes_would_ignore_it(monkeypatch):
-    async with started() as db:
-        monkeypatch.setattr("admin.control.tables.upgrades.UpgradeReconciler.has_work", False)
-        await db.router(HERE).catalog.write([insert(SettingRow(UPGRADING, {}))])
-        with pytest.raises(Refused, match="must be upgraded first"):
-            await limit(db, "items", tables=1)
 
 
 @on_loop

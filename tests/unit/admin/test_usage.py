@@ -12,7 +12,6 @@ import pytest
 from admin.control.watching.usage import service
 from admin.control.watching.usage.keeper import UsageKeeper
 from admin.control.watching.usage.service import UsageReader
-from catalog.rows import UPGRADING
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema
 from proto.admin_pb2 import UsageRequest, UsageResponse
@@ -240,7 +239,7 @@ def test_no_time_is_called_counted_before_its_tables_are_stored():
     in_virtual_time(scenario())
 
 
-def test_a_clock_that_is_behind_counts_nothing_twice_and_an_upgrade_is_a_gap():
+def test_a_clock_that_is_behind_counts_nothing_twice():
     async def scenario():
         world = World(JANUARY)
         world.created_s -= 120
@@ -248,10 +247,6 @@ def test_a_clock_that_is_behind_counts_nothing_twice_and_an_upgrade_is_a_gap():
         for after_s in (0, 600, -300, 600):
             await world.observe(world.admin(), after_s)
         assert (await world.usage("")).rows[0].provisioned_read_unit_hours == 900
-        world.view.settings[UPGRADING] = object()
-        for _ in range(2):
-            await world.observe(world.admin(), 600)
-        assert gaps(await world.usage("")) == [("2026-01-01", 1200, False)]
 
     in_virtual_time(scenario())
 

@@ -15,7 +15,7 @@ from catalog.global_tables.replica_updates import IN_USE
 from catalog.global_tables.shared_settings import noted
 from catalog.migrations.m1_members import adopted
 from catalog.regions import TableReplica
-from catalog.rows import REGIONS, UPGRADING, SettingRow
+from catalog.rows import REGIONS, SettingRow
 from catalog.stored_rows import parse_row, row_item
 from catalog.tables.table_descriptions import TimeToLive
 from datamodel.items.items import encode_item
@@ -223,16 +223,10 @@ def test_keys_of_another_secret_are_refused_unless_they_can_be_translated(
     run(scenario)
 
 
-def test_a_region_that_is_being_upgraded_takes_no_table_with_a_secret():
+def test_a_region_says_that_it_takes_secrets_since_1_0_0rc2_asks():
     async def scenario(router):
         service, asked = RegionService(router.services), DescribeTableRequest(table_name="orders")
         assert (await service.DescribeTable(asked, Context())).takes_secrets
-        router.cluster.put(SettingRow(UPGRADING, {}))
-        await router.catalog.wait_for(lambda view: UPGRADING in view.settings, 5)
-        assert not (await service.DescribeTable(asked, Context())).takes_secrets
-        with pytest.raises(Aborted, match="must be upgraded first"):
-            await exchange(router, keyed(saying(Member(1, State.FILLING)), SECRET))
-        assert (await exchange(router, saying(Member(1, State.FILLING))))[0] == "CREATING"
 
     run(scenario)
 
