@@ -1,6 +1,6 @@
 """The paths under `/console`: static files, and the console's own calls on their way to the dispatcher.
 
-No answer has CORS headers, and no page may be framed. `door.py` keeps foreign web pages away.
+No answer has CORS headers, and no page may be framed. `origin_check.py` keeps foreign web pages away.
 """
 
 import re

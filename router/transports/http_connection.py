@@ -14,7 +14,7 @@ A body that gets none is read and discarded, so that its connection outlives the
 Order of checks, as observed on the service by the authors of dynalite: body too large, GET, OPTIONS with an
 `Origin`, other methods and content types, unparsable body, target, empty body; then the operation's own. Paths
 other than `/` are unknown, and only a request with an `Origin` is answered with CORS headers (ScyllaDB's tests of
-Alternator, which pass on the service). `door.py` comes before all of these but the first.
+Alternator, which pass on the service). `origin_check.py` comes before all of these but the first.
 """
 
 import asyncio
@@ -139,7 +139,7 @@ class Connection(asyncio.BufferedProtocol):
         self._head = _NO_HEAD  # a copy, without the fields behind a chunked body
         self._parser = httptools.HttpRequestParser(self)
         self._spelling = spelling_of(())
-        self._private_host = b""  # a value of `Host` that has passed the door
+        self._private_host = b""  # a value of `Host` that has passed the origin check
         self._url = b""
         self._body = b""
         self._body_parts: list[bytes] | None = None
@@ -461,7 +461,7 @@ class Connection(asyncio.BufferedProtocol):
         # A program's usual request, under the name of its last one, cannot be a web page's.
         host = headers.get(spelling.host, b"")
         if spelling.is_from_browser or url != b"/" or host != self._private_host:
-            if self.server_state.door(exchange):
+            if self.server_state.origin_check(exchange):
                 self._is_shed = False
                 return
             if is_private_host(host.decode("latin-1")):

@@ -13,10 +13,10 @@ from datamodel.policies.vpc_endpoints import VpcEndpoint
 from proto.wire.link import Wrap, unwrapped
 from router.admission.answer_budget import ByteBudget
 from router.context import Dispatch
-from router.transports.door import Door
 from router.transports.http_connection import Connection, Routes
 from router.transports.http_context import Origin
 from router.transports.listeners import Listener, listen, new_accept_queue
+from router.transports.origin_check import OriginCheck
 from router.transports.proxies import NO_PROXIES, Proxies
 from router.transports.responses import Responses
 from router.transports.screening import Screen
@@ -79,7 +79,7 @@ class HttpServer:
             ByteBudget(now, _call_later, bodies_bytes_max),
             bodies_bytes_max,
             screen,
-            Door(pages, screen, now).refuses,
+            OriginCheck(pages, screen, now).refuses,
             self._empty.set,
             count_shed,
         )

@@ -43,7 +43,8 @@ class ServerState(Generic[_Connection]):
         on_empty: Called when the last connection of a draining router is gone.
         on_served: Called when a connection ends whose client has waited for all its replies.
         screen: Knows the mode, and refuses callers early. It only spares work.
-        door: Answers a request that may come from a foreign web page, and returns whether it has (`door.py`).
+        origin_check: Answers a request that may come from a foreign web page, and returns whether it has
+            (`origin_check.py`).
         routes: Is offered each request that is no operation (`http_connection.Routes`).
     """
 
@@ -58,7 +59,7 @@ class ServerState(Generic[_Connection]):
         bodies: ByteBudget,
         arriving_bytes_max: int,
         screen: Screen,
-        door: Callable[..., bool],
+        origin_check: Callable[..., bool],
         on_empty: Callable[[], None],
         count_shed: CountShed,
     ) -> None:
@@ -82,7 +83,7 @@ class ServerState(Generic[_Connection]):
         self.on_empty = on_empty
         self.on_served: Callable[[], None] = lambda: None
         self.screen = screen
-        self.door = door
+        self.origin_check = origin_check
         self.routes: Callable[..., bool] = lambda *_: False
 
     def forget(self, connection: _Connection) -> None:

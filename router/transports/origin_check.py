@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 LOG_INTERVAL_S: Final = 10.0
 
 
-class Door:
+class OriginCheck:
     """The check of one HTTP server."""
 
     def __init__(self, pages: WebPages, screen: Screen, now: Callable[[], float]) -> None:
