@@ -48,7 +48,7 @@ def history_table(uuid: str, now_ms: int, name: str = HISTORY_TABLE) -> TableDes
 
 
 def tokens_table(uuid: str, now_ms: int) -> TableDescription:
-    """The table of tokens as it is created. It never has items: its partitions keep tokens as anchors do."""
+    """The table of tokens as it is created. It never has items: its partitions keep tokens as primaries do."""
     return replace(
         history_table(uuid, now_ms, TOKENS_TABLE),
         key_schema=TOKENS_SCHEMA,

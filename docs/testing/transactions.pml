@@ -10,7 +10,7 @@
 #define FENCE   1   /* A partition is fenced before it reports. */
 #define REPORT  2   /* A partition that is silent is not closed. */
 #define SURVEY  3   /* A partition that is lost is closed only if no mark names it. */
-#define FLOOR   4   /* An anchor that forgets what it has given up keeps a floor. */
+#define FLOOR   4   /* A primary partition that forgets what it has given up keeps a floor. */
 #define RECEIPT 5   /* Only a participant's own answer says that it has committed. */
 #define DRAIN   6   /* A last backup waits for the table's marks. */
 #ifndef WITHOUT
@@ -22,7 +22,7 @@
 /* The participants. A mark's number is also its time; 0 is no mark. */
 byte mark[2], clock[2];
 bool applied[2], deleting[2];
-/* The anchor. `committed` says that its own part is done, `decision` that it still knows the participants. */
+/* The primary. `committed` says that its own part is done, `decision` that it still knows the participants. */
 bool committed, decision, given_up, fenced, lost, closed;
 byte marked, floor_time;
 /* The messages. Where they name a mark, they hold its number. */
@@ -50,7 +50,7 @@ inline answer(p) {
     fi
 }
 
-active proctype anchor() provided (!closed && !lost) {
+active proctype primary() provided (!closed && !lost) {
 end: do
     /* The memory of requests keeps a second copy of DECIDE from being done. */
     :: d_step { DECIDE && !committed && !fenced && !given_up && MIN(listed[0], listed[1]) > floor_time ->
@@ -74,13 +74,13 @@ end: do
     :: d_step { mark[p] && COMMIT[p] == mark[p] -> assert(committed && !applied[p]); applied[p] = true; mark[p] = 0 }
     :: d_step { COMMIT[p] && COMMIT[p] != mark[p] -> DONE[p] = true }
     :: d_step { mark[p] && CANCEL[p] == mark[p] -> mark[p] = 0 }
-    /* The mark is old. If the catalog has no anchor to ask, it is cancelled. */
+    /* The mark is old. If the catalog has no primary to ask, it is cancelled. */
     :: d_step { mark[p] && !closed -> ASK[p] = mark[p] }
     :: d_step { mark[p] && closed -> mark[p] = 0 }
     od
 }
 
-active proctype deletion_of_the_anchor() {
+active proctype deletion_of_the_primary() {
 end: if
     :: d_step { !lost -> fenced = (WITHOUT != FENCE) }
 end_report: !lost && !decision

@@ -41,7 +41,7 @@ def round_batch(writer: int, number: int, timestamp: int) -> FeedBatch:
 class Token(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """A transaction that was done under a client's token: its smallest key, the token and the request's digest."""
 
-    anchor: bytes
+    primary: bytes
     token: bytes
     digest: bytes
 

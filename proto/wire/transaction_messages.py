@@ -1,26 +1,26 @@
 """Messages of transactions that span partitions, and what both sides of the protocol must know.
 
 A transaction is carried out by a *coordinator* (a router, or a node that found it abandoned) in the partitions of
-its items. The partition of its smallest key is the *anchor*: what is decided there holds. The others are its
-*participants*.
+its items. The partition of its smallest key is the *primary partition*: what is decided there holds. The others are
+its *participants*.
 
     PREPARE   to the participants: conditions are checked, the outcome is kept beside the items, which nobody else
               may change: a *mark*
-    DECIDE    to the anchor, once all have prepared: its own actions are done, and that the participants are to do
+    DECIDE    to the primary, once all have prepared: its own actions are done, and that the participants are to do
               theirs is remembered, in one log entry. Without participants it is all there is
-    TRY       to the anchor, when a participant has refused: what would it have said?
+    TRY       to the primary, when a participant has refused: what would it have said?
     COMMIT    to the participants: what was prepared is done. They say so twice: once they have *received* it, and
               nobody sees the items as they were any more, and once it is done. If a recovery has cost the mark,
               the answer is the refusal PART_LOST
     CANCEL    what was prepared is forgotten
-    FORGET    to the anchor, once all have done it
-    ASK       to the anchor, by whoever has heard nothing for long: what became of it? What is not decided by then
+    FORGET    to the primary, once all have done it
+    ASK       to the primary, by whoever has heard nothing for long: what became of it? What is not decided by then
               never will be
-    JOINT     to the anchor, instead of all that, with the actions of all partitions. If they are in one shared
+    JOINT     to the primary, instead of all that, with the actions of all partitions. If they are in one shared
               group, one log entry does everything; else the answer is APART
 
 A transaction with a token has one more participant, the token's *home*. Its mark reserves the token, and its part
-is to remember the token. It is never the anchor.
+is to remember the token. It is never the primary.
 
 A decision is stamped later than all its marks, and every participant learns that time with COMMIT. So all parts of
 a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0016).
@@ -44,7 +44,7 @@ JOINT: Final = 7
 StepKind: TypeAlias = Literal[0, 1, 2, 3, 4, 5, 6, 7]
 
 ABANDONED_S: Final = 1.0
-"""How long a participant waits for its coordinator before it asks the anchor."""
+"""How long a participant waits for its coordinator before it asks the primary."""
 
 CHANGING: Final = 0
 """The version reported for an item that a possibly committed transaction is about to change."""
@@ -59,7 +59,7 @@ copy of a JOINT was not done, and the transaction needs marks."""
 
 DONE_BEFORE: Final = "TransactionDoneBefore"
 """The code of a participant's refusal: the same request was done under its token. The participant is the token's
-home, or its table had the anchor in another cluster. Clients never see the code."""
+home, or its table had the primary in another cluster. Clients never see the code."""
 
 PART_LOST: Final = "TransactionPartLost"
 """The code with which a participant refuses COMMIT: its mark is gone, and it cannot show that it has done its part.
@@ -93,14 +93,14 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         transaction: The unique id, 16 bytes: 8 of its router, then 8 that count up.
         keys: Keyspace keys of its items in this partition, for steps without actions.
         mark: The mark that is meant; 0: any (CANCEL).
-        anchor: Smallest key of the transaction.
-        token: The key under which anchor and home remember that it was done: 16 bytes made of the client's token,
+        primary: Smallest key of the transaction.
+        token: The key under which primary and home remember that it was done: 16 bytes made of the client's token,
             if any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
             A storage node's CANCEL or FORGET may have `NOT_WHOLE` here, which the partition then remembers.
         participants: All participants (DECIDE).
         timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the
-            anchor's floor (CANCEL); 0: not known. The partition's further entries are later.
+            primary's floor (CANCEL); 0: not known. The partition's further entries are later.
         oldest_mark_us: The time of the oldest mark (DECIDE). 0: not known.
     """
 
@@ -108,7 +108,7 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
     transaction: bytes = b""
     keys: list[bytes] = []
     mark: int = 0
-    anchor: bytes = b""
+    primary: bytes = b""
     token: bytes = b""
     digest: bytes = b""
     participants: list[Participant] = []
@@ -120,7 +120,7 @@ class TransactionAt(msgspec.Struct, array_like=True, tag=38, gc=False, frozen=Tr
     """Answer to a step that finds the transaction in another state than it was sent for; nothing was done by it.
 
     `participants` are those of `transaction` that may still have to do what was decided at `timestamp`. With
-    CANCELLED, a `timestamp` is the anchor's floor: it decides only transactions whose marks are all later.
+    CANCELLED, a `timestamp` is the primary's floor: it decides only transactions whose marks are all later.
     """
 
     id: int

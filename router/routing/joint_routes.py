@@ -55,7 +55,7 @@ class JointRoutes:
 def parts_of(answer: Written | Refused, counts: Sequence[int]) -> list[Written | Refused]:
     """The answer to a JOINT as each partition would have given it; `counts` are their numbers of actions.
 
-    A refusal without reasons is the anchor's alone. Positions that the answer lacks are 0.
+    A refusal without reasons is the primary partition's alone. Positions that the answer lacks are 0.
     """
     parts: list[Written | Refused] = []
     start = 0

@@ -84,7 +84,7 @@ def ask_partition(
             done(entry, group, None)
         else:
             # The catalog does not answer, or the table has left this region. Its partitions may still have marks,
-            # so the anchor must not be told to forget its decision.
+            # so the primary partition must not be told to forget its decision.
             done(entry, group, OutcomeUnknown(0, "the partition cannot be found"))
 
     client = services.clients[entry.cluster]

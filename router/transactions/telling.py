@@ -89,7 +89,7 @@ class Telling:
             self._note(entry, group, answer)
         elif answer is None:
             # Nobody can read the table any more, but its last backup or its other regions may still need this part.
-            # So the anchor keeps its decision, and finishes the transaction itself.
+            # So the primary partition keeps its decision, and finishes the transaction itself.
             pass
         elif number in self._awaited:
             self._has_all = False

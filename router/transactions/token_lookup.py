@@ -30,7 +30,7 @@ from runtime.cluster.timeline import Cause, Timeline, timed
 BOTH_CLUSTERS_S: Final = 1200.0
 """How long after a conversion the other cluster is asked too: a token's ten minutes, and ten for wrong clocks."""
 OPEN_PAUSE_S: Final = 0.1
-"""The pause before an anchor is asked again whose participants have not all done their parts."""
+"""The pause before a primary partition is asked again whose participants have not all done their parts."""
 
 Finding: TypeAlias = Repeated | DynamoDBError | None
 """The request was done; or it must get this error; or (None) everybody has answered, and nobody knows its token."""
@@ -58,9 +58,9 @@ def recent_conversion_ms(services: Services, entries: Iterable[TableEntry]) -> i
 
 
 class TokenLookup:
-    """One lookup of a token. It asks homes first, and then anchors.
+    """One lookup of a token. It asks homes first, and then primaries.
 
-    An anchor knows the tokens that were stored before tokens had homes. It also knows whether all parts
+    A primary knows the tokens that were stored before tokens had homes. It also knows whether all parts
     of the transaction are done, and only then may the client hear of a success.
     """
 
@@ -78,25 +78,25 @@ class TokenLookup:
         self._deadline = deadline
         self._timeline = timeline
         self._then = then
-        self._anchors: Sequence[tuple[TableEntry, bytes]] = ()
+        self._primaries: Sequence[tuple[TableEntry, bytes]] = ()
         self._left = 0
         self._finding: Finding = None
 
     def start(
         self,
         clusters: Collection[Cluster],
-        anchors: Sequence[tuple[TableEntry, bytes]] = (),
+        primaries: Sequence[tuple[TableEntry, bytes]] = (),
         converted_ms: int = 0,
     ) -> None:
         """Ask.
 
         Args:
             clusters: The clusters whose homes are asked; at least one.
-            anchors: The keys that may have been the transaction's smallest, with their tables.
+            primaries: The keys that may have been the transaction's smallest, with their tables.
             converted_ms: If only tokens from before a conversion matter, its time. A cluster that has been found
                 without a table of tokens since then is not searched again.
         """
-        self._anchors, self._left = anchors, len(clusters)
+        self._primaries, self._left = primaries, len(clusters)
         for cluster in clusters:
             homes = self._services.token_homes[cluster]
             ask = partial(self._ask_home, homes, converted_ms)
@@ -116,7 +116,7 @@ class TokenLookup:
 
     def _ask(self, entry: TableEntry, action: Action) -> None:
         token, digest = self._identity
-        step = TransactionStep(TRY, anchor=action.key, token=token, digest=digest)
+        step = TransactionStep(TRY, primary=action.key, token=token, digest=digest)
 
         def make(number: int, group: int) -> Write:
             left_ms = max(int((self._deadline - self._services.now()) * 1000), 1)
@@ -161,10 +161,10 @@ class TokenLookup:
         self._left -= 1
         if self._left:
             return
-        anchors, self._anchors = self._anchors, ()
-        if not anchors or isinstance(self._finding, DynamoDBError):
+        primaries, self._primaries = self._primaries, ()
+        if not primaries or isinstance(self._finding, DynamoDBError):
             self._then(self._finding)
             return
-        self._left = len(anchors)
-        for entry, key in anchors:
+        self._left = len(primaries)
+        for entry, key in primaries:
             self._ask(entry, Action(CHECK, key, b"{}"))

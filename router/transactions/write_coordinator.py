@@ -1,8 +1,8 @@
 """The coordinator of writes: every action is done, or none is.
 
     one partition         DECIDE, and that is all
-    one shared group      JOINT, and that is all; if the anchor says APART, as for several
-    several               PREPARE at all but the anchor, DECIDE there, COMMIT at the others; the client is answered
+    one shared group      JOINT, and that is all; if the primary partition says APART, as for several
+    several               PREPARE at all but the primary, DECIDE there, COMMIT at the others; the client is answered
                           when they have; FORGET follows. Whatever is in the way: CANCEL
 
 A token's home counts as one more partition. It is the first participant, so it is asked whatever the others say.
@@ -152,11 +152,11 @@ class WriteTransaction:
         if self._token and not self._add_home():
             return
         if len(self._members) == 1 and self._is_out:
-            self._ask_anchor(DECIDE)  # under the same id: it is not done twice
+            self._ask_primary(DECIDE)  # under the same id: it is not done twice
             return
         self._transaction = self._client.next_request_id()
         if len(self._members) == 1:
-            self._ask_anchor(DECIDE)
+            self._ask_primary(DECIDE)
             return
         if self._is_out:
             # What was sent to one partition may have been done there, and nothing of several would know it.
@@ -164,7 +164,7 @@ class WriteTransaction:
             return
         if self._may_join and self._cluster.joint.is_worth_trying(self._client, self._groups()):
             self._is_joint = True
-            self._ask_anchor(JOINT)
+            self._ask_primary(JOINT)
             return
         others = self._members[1:]
         self._left = len(others)
@@ -229,7 +229,7 @@ class WriteTransaction:
         step = TransactionStep(
             kind,
             self._transaction,
-            anchor=min(self._members[0].keys),
+            primary=min(self._members[0].keys),
             token=self._token,
             digest=self._digest,
             participants=participants,
@@ -267,23 +267,23 @@ class WriteTransaction:
             return
         answers = [other.answer for other in self._members[1:]]
         if all(isinstance(each, Written) for each in answers):
-            self._ask_anchor(DECIDE)
+            self._ask_primary(DECIDE)
         elif any(isinstance(each, Refused) for each in answers):
-            self._ask_anchor(TRY)
+            self._ask_primary(TRY)
         else:
             self._judge()
 
     # --- decide ---
 
-    def _ask_anchor(self, kind: StepKind) -> None:
-        """Ask the anchor to decide, or only to report what it would have answered."""
-        anchor = self._members[0]
-        request = self._with_actions(anchor, kind)
+    def _ask_primary(self, kind: StepKind) -> None:
+        """Ask the primary to decide, or only to report what it would have answered."""
+        primary = self._members[0]
+        request = self._with_actions(primary, kind)
 
         def answered(answer: Answer) -> None:
-            anchor.answer = answer
+            primary.answer = answer
             if kind == TRY and isinstance(answer, OutcomeUnknown):
-                anchor.answer = Unavailable(answer.id, answer.reason)
+                primary.answer = Unavailable(answer.id, answer.reason)
             if isinstance(answer, WrongPartition):
                 # A leader that names its child has checked whether it did the step; others may not be the first
                 # asked.
@@ -308,12 +308,12 @@ class WriteTransaction:
     def _rule_out(self) -> None:
         """Make sure that an earlier copy of a refused decision, which may still arrive, does nothing.
 
-        The decision was sent more than once, and refused the last time. If an earlier copy was done, the anchor
+        The decision was sent more than once, and refused the last time. If an earlier copy was done, the primary
         knows by the id.
         """
         # Probe: a coordinator rules out an earlier copy of a decision.
-        anchor = self._members[0]
-        step = TransactionStep(ASK, self._transaction, [min(anchor.keys)])
+        primary = self._members[0]
+        step = TransactionStep(ASK, self._transaction, [min(primary.keys)])
 
         def make(number: int, group: int) -> Write:
             return Write(number, group, self._transaction, [], self._left_ms(), step=step)
@@ -321,15 +321,15 @@ class WriteTransaction:
         def done(_entry: TableEntry, _group: int, answer: Answer | None) -> None:
             is_given_up = isinstance(answer, TransactionAt) and answer.outcome == CANCELLED
             if isinstance(answer, Written) and answer.results:
-                anchor.answer = answer
-            elif answer is None and type(anchor.answer) is WrongPartition:
+                primary.answer = answer
+            elif answer is None and type(primary.answer) is WrongPartition:
                 pass  # the partition is gone, but it has refused every attempt
             elif not (isinstance(answer, Written) or is_given_up):
-                anchor.answer = OutcomeUnknown(0, "it may have been decided")
+                primary.answer = OutcomeUnknown(0, "it may have been decided")
             self._judge()
 
         ask_partition(
-            self._services, anchor.entry, step.keys, make, done, self._deadline, self._timeline
+            self._services, primary.entry, step.keys, make, done, self._deadline, self._timeline
         )
 
     def _judge(self) -> None:
@@ -355,7 +355,7 @@ class WriteTransaction:
             self._cancel(lambda: self._on_end(self._given_up()))
 
     def _take_joint_answer(self) -> bool:
-        """Give each member its part of the anchor's answer to JOINT. True if the transaction is done."""
+        """Give each member its part of the primary's answer to JOINT. True if the transaction is done."""
         members, client = self._members, self._client
         answer = members[0].answer
         if isinstance(answer, TransactionAt) and answer.outcome == APART:
@@ -375,7 +375,7 @@ class WriteTransaction:
         if answer.others is not None:
             self._end_committed()
             return True
-        # The anchor has answered from its memory, which has no positions of the others.
+        # The primary has answered from its memory, which has no positions of the others.
         self._learn_positions(members[1:], self._end_if_seen)
         return True
 
@@ -422,7 +422,7 @@ class WriteTransaction:
         if retry is not None:
             self._cancel(partial(self._on_end, retry))
         elif is_done:
-            # Probe: a participant knows that a request was done, and its anchor does not.
+            # Probe: a participant knows that a request was done, and its primary does not.
             self._cancel(partial(self._on_end, Repeated()))
         elif codes == {"None", _CONFLICT} and not self._is_in_order and with_items > 2:
             # Two that meet at several items may have stopped each other: in order of keys one of them gets through.
@@ -433,15 +433,15 @@ class WriteTransaction:
             self._cancel(partial(self._on_end, Cancelled(reasons)))
 
     def _may_have_token(self, member: Member) -> bool:
-        """Whether a partition may know an earlier try: the home, the anchor, or the anchor before a conversion."""
+        """Whether a partition may know an earlier try: the home, or the primary now or before a conversion."""
         if not self._token:
             return False
-        anchor, table = self._members[0], member.entry.description
+        primary, table = self._members[0], member.entry.description
         has_converted = bool(table.strong or table.former_global_ids)
         return (
-            member is anchor
+            member is primary
             or not member.places
-            or (has_converted and table.name != anchor.entry.name)
+            or (has_converted and table.name != primary.entry.name)
         )
 
     def _begin_anew(self) -> None:
@@ -501,17 +501,17 @@ class WriteTransaction:
 
         The client is answered when all of it is visible.
         """
-        anchor, *others = self._members
-        assert isinstance(anchor.answer, Written)
-        self._note(anchor.entry, anchor.entry.group_of(anchor.keys[0]), anchor.answer)
+        primary, *others = self._members
+        assert isinstance(primary.answer, Written)
+        self._note(primary.entry, primary.entry.group_of(primary.keys[0]), primary.answer)
         if not others:
             self._end_committed()
             return
-        if anchor.timestamp:
-            self._commit_at(anchor.timestamp)
+        if primary.timestamp:
+            self._commit_at(primary.timestamp)
             return
 
-        # The anchor has answered a repeated request from its memory, which has no times.
+        # The primary has answered a repeated request from its memory, which has no times.
         def told(_entry: TableEntry, _group: int, answer: Answer | None) -> None:
             if isinstance(answer, TransactionAt):
                 self._commit_at(answer.timestamp)
@@ -520,8 +520,8 @@ class WriteTransaction:
             else:
                 self._on_end(InternalServerError())
 
-        question = TransactionStep(ASK, self._transaction, [min(anchor.keys)])
-        self._step(anchor.entry, question, told, self._deadline)
+        question = TransactionStep(ASK, self._transaction, [min(primary.keys)])
+        self._step(primary.entry, question, told, self._deadline)
 
     def _commit_at(self, timestamp: int) -> None:
         marks = [(each.entry, Participant(each.mark, each.keys)) for each in self._members[1:]]
@@ -541,21 +541,21 @@ class WriteTransaction:
         then: Callable[[bool], None],
         are_all: bool = True,
     ) -> None:
-        """Let the participants commit their parts, and then let the anchor forget the transaction.
+        """Let the participants commit their parts, and then let the primary forget the transaction.
 
         Args:
             transaction: The transaction's id.
-            timestamp: The time of the decision; 0 if the anchor did not report it.
+            timestamp: The time of the decision; 0 if the primary did not report it.
             participants: The participants, with their tables.
             then: Called, as soon as that is known, with whether all of the transaction is visible from now on.
-            are_all: Whether the decision lists no others. Otherwise the anchor must keep it for them.
+            are_all: Whether the decision lists no others. Otherwise the primary must keep it for them.
         """
-        anchor = self._members[0]
+        primary = self._members[0]
 
         def done() -> None:
             if are_all:
-                forget = TransactionStep(FORGET, transaction, [min(anchor.keys)])
-                self._step(anchor.entry, forget, _ignore, self._services.now() + CLEAN_UP_S)
+                forget = TransactionStep(FORGET, transaction, [min(primary.keys)])
+                self._step(primary.entry, forget, _ignore, self._services.now() + CLEAN_UP_S)
 
         steps = [
             (entry, TransactionStep(COMMIT, transaction, each.keys, each.mark, timestamp=timestamp))

@@ -99,7 +99,7 @@ class Member:
 
 
 def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:
-    """Return the actions by partition: the anchor first, then from the last one down, the order of locking.
+    """Return the actions by partition: the primary first, then from the last one down, the order of locking.
 
     Raises:
         DynamoDBError: What the client asks for does not fit its tables.
@@ -131,5 +131,5 @@ def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:
     if len(members) == 1:
         return list(members.values())
     # Partitions do not overlap, so any of their keys gives their order.
-    anchor, *others = sorted(members.values(), key=lambda member: member.keys[0])
-    return [anchor, *reversed(others)]
+    primary, *others = sorted(members.values(), key=lambda member: member.keys[0])
+    return [primary, *reversed(others)]

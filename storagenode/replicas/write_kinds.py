@@ -41,7 +41,7 @@ PREPARE: Final = WriteKind(
 )
 """The step that marks the items of a transaction's participant."""
 DECISION: Final = WriteKind(is_of_client=True, yields_to_indexes=True, has_parts=True)
-"""The steps DECIDE and TRY, at a transaction's anchor."""
+"""The steps DECIDE and TRY, at a transaction's primary partition."""
 LATER_STEP: Final = WriteKind(is_of_client=True, has_parts=True)
 """Any other step. It yields to nothing, since marked items may wait for it."""
 JOINT: Final = WriteKind(is_of_client=True, has_parts=True)

@@ -220,10 +220,10 @@ def open_transactions(
     make = partial(control_pb2.OpenTransaction, group=replica.group_id)
     for mark in replica.transactions.prepared.values():
         keys = [action.key for action in mark.actions if with_keys]
-        yield make(id=mark.transaction, anchor=mark.anchor, keys=keys)
+        yield make(id=mark.transaction, anchor=mark.primary, keys=keys)
     for decision in replica.transactions.decided.values():
         keys = [key for each in decision.participants if with_keys for key in each.keys]
-        yield make(id=decision.transaction, anchor=decision.anchor, is_decision=True, keys=keys)
+        yield make(id=decision.transaction, anchor=decision.primary, is_decision=True, keys=keys)
 
 
 def _newer(numbers: dict[GroupId, int], since: int) -> list[GroupId]:

@@ -121,9 +121,9 @@ class PartitionLimits:
         self._refuse(replica, link, request, is_write=True)
         return True
 
-    def _lacks_room_beside(self, anchor: Replica, request: Write) -> bool:
+    def _lacks_room_beside(self, primary: Replica, request: Write) -> bool:
         """Whether another partition of a new JOINT is at its limit."""
-        shared = None if anchor.leadership is None else anchor.leadership.shared
+        shared = None if primary.leadership is None else primary.leadership.shared
         for part in request.others or ():
             member = None if shared is None else shared.leaderships.get(part.group)
             if member is None:
@@ -133,7 +133,7 @@ class PartitionLimits:
             if load.writes < mark.stop or self._has_room(mark, load.writes, self._writes):
                 continue
             if self._enforces:
-                return not (request.is_repeated or anchor.knows(request.request_id))
+                return not (request.is_repeated or primary.knows(request.request_id))
             load.passed_writes += mark.let_on(load.writes)
         return False
 

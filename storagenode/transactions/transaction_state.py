@@ -2,9 +2,9 @@
 
     Prepared     a mark: what a transaction will do here if it is committed; nobody else changes its items
     Released     the mark is gone: what was prepared is done by the same entry, or never will be
-    Decided      (anchor) it is committed; the participants may still have to do their parts
-    Forgotten    (anchor) they have
-    GivenUp      (anchor) neither it nor any older one of its router is ever decided here from now on
+    Decided      (primary) it is committed; the participants may still have to do their parts
+    Forgotten    (primary) they have
+    GivenUp      (primary) neither it nor any older one of its router is ever decided here from now on
     Remembered   a token: the request under it was done
     TokensAged   tokens of the generation before the last one need not be known any more
 
@@ -40,7 +40,7 @@ class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
     Attributes:
         transaction: The transaction's id.
-        anchor: Smallest key of the transaction.
+        primary: Smallest key of the transaction.
         token: The client's token, as `TransactionStep` has it, which identifies a repeated request.
         digest: The digest of the request.
         actions: What is to be done: unconditional puts and deletes; checks stand for items that stay as they are.
@@ -52,7 +52,7 @@ class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     """
 
     transaction: bytes
-    anchor: bytes
+    primary: bytes
     token: bytes
     digest: bytes
     actions: list[Action]
@@ -69,12 +69,12 @@ class Released(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
 
 
 class Decided(msgspec.Struct, array_like=True, tag=3, gc=False, frozen=True):
-    """A transaction is committed; these may still have to do their parts. `anchor` is its smallest key,
+    """A transaction is committed; these may still have to do their parts. `primary` is its smallest key,
     `timestamp` that of the log entry that decided it.
     """
 
     transaction: bytes
-    anchor: bytes
+    primary: bytes
     token: bytes
     participants: list[Participant]
     timestamp: int = 0
@@ -87,14 +87,14 @@ class Forgotten(msgspec.Struct, array_like=True, tag=4, gc=False, frozen=True):
 
 
 class Remembered(msgspec.Struct, array_like=True, tag=5, gc=False, frozen=True):
-    """The request with this digest was done under a token. `anchor` is its smallest key, or that of the home.
+    """The request with this digest was done under a token. `primary` is its smallest key, or that of the home.
 
     A *receipt* has the same form, and says how a mark has ended (`receipt_token`).
     """
 
     token: bytes
     digest: bytes
-    anchor: bytes
+    primary: bytes
 
 
 class TokensAged(msgspec.Struct, array_like=True, tag=6, gc=False, frozen=True):
@@ -255,7 +255,7 @@ class Transactions:
         for change in changes:
             match change:
                 case Remembered():  # first, because every transaction of an SDK has two
-                    key = token_key(self.generation, change.anchor, change.token)
+                    key = token_key(self.generation, change.primary, change.token)
                     mutations.append((key, token_record(change.digest)))
                     if self.recent_tokens is not None:
                         self.recent_tokens.added.append((timestamp, change))
@@ -281,7 +281,7 @@ class Transactions:
 
         A mark on items of both partitions stays on both, under the same number: participants are known by their
         keys.
-        Decisions go with the anchor's key. Both keep what was given up.
+        Decisions go with the primary's key. Both keep what was given up.
         """
         upper = []
         for each in list(self.prepared.values()):
@@ -294,7 +294,7 @@ class Transactions:
             self._release(each.transaction)
             if ours:
                 self._mark(msgspec.structs.replace(each, actions=ours))
-        decided = [each for each in self.decided.values() if each.anchor >= end]
+        decided = [each for each in self.decided.values() if each.primary >= end]
         for decision in decided:
             # Probe: a split hands a decision to its child.
             del self.decided[decision.transaction]
@@ -352,7 +352,7 @@ def size_of(changes: Sequence[TransactionChange]) -> int:
         elif isinstance(change, Decided):
             size += sum(16 + sum(len(key) + 8 for key in p.keys) for p in change.participants)
         elif isinstance(change, Remembered):
-            size += len(change.anchor)
+            size += len(change.primary)
     return size
 
 

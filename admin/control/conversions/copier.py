@@ -147,10 +147,10 @@ class Copier:
         progress = await self._take_changes(taken, progress, reports)
         progress = await self._take_pages(taken, progress)
         tokens = [
-            Action(CHECK, self._target_key(each.anchor[KEYSPACE_SIZE:]), each.token + each.digest)
+            Action(CHECK, self._target_key(each.primary[KEYSPACE_SIZE:]), each.token + each.digest)
             for report in reports.values()
             for each in report.tokens
-            if not (self.translates and self._source.secret)  # an anchor is only a key
+            if not (self.translates and self._source.secret)  # `primary` is only a key
         ]
         versions = taken.versions if self._has_versions else None
         await self._target.write([*taken.actions.values(), *tokens], self._next_batch(), versions)

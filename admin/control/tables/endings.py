@@ -1,7 +1,7 @@
 """Finds out when a table's partition may be closed without harm to the transactions of other tables.
 
-A participant that finds no partition under its anchor's key cancels its mark. So a partition may lose its row only
-when nobody can need a decision of it, now or later. There are two proofs of that:
+A participant that finds no partition under its primary's key cancels its mark. So a partition may lose
+its row only when nobody can need a decision of it, now or later. There are two proofs of that:
 
     final   a fence is in its log, and its leader has then reported that it holds no decision
     lost    it has no majority that could decide anything, and all other leaders report no mark that names it

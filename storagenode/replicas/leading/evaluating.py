@@ -184,7 +184,7 @@ class Evaluator:
         return kind.fills_table or (request.cause == CAUSE_REGION and self._feed.awaits_items)
 
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
-        """Evaluate the part of a JOINT that lies in a partition other than its anchor. Raises as `evaluate`."""
+        """Evaluate the part of a JOINT that lies in a partition other than its primary. Raises as `evaluate`."""
         self.depends_on = 0
         effect, rests_on = self._transactions.check(part, step, self._evaluate_actions)
         if isinstance(effect, Effect) and effect.transaction:  # the part of a token's home

@@ -27,8 +27,8 @@ def keys_read_by(request: Write, transactions: LeaderTransactions) -> list[bytes
     """Return the engine keys of the items, and of the records beside them, that a write's evaluation reads."""
     keys = [DATA + action.key for action in request.actions]
     if request.step is not None and request.step.token:
-        anchor = min(action.key for action in request.actions)
-        keys += transactions.token_keys(request.step.token, anchor)
+        primary = min(action.key for action in request.actions)
+        keys += transactions.token_keys(request.step.token, primary)
     if request.local_indexes:
         keys += dict.fromkeys(DATA + collection_size_key(each.key) for each in request.actions)
     if request.versions is not None:

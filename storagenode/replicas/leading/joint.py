@@ -1,8 +1,8 @@
 """Transactions over partitions of one shared group: each is evaluated in all of them at once, and is one log entry.
 
 Nothing is prepared and nothing is marked. Every partition gets a share with its own outcomes, all shares have one
-time, and the group commits all of them or none. The anchor's share also has the request id and the token, so the
-anchor alone answers a retry, wherever the other partitions are by then.
+time, and the group commits all of them or none. The primary partition's share also has the request id and the
+token, so the primary alone answers a retry, wherever the other partitions are by then.
 
 Whatever is unusual is left to the protocol with marks: the answer is `APART`, and nothing is done.
 docs/decisions/0009 says why that is safe.
@@ -60,15 +60,15 @@ class _Joint:
     """One transaction within a shared group, until it is answered.
 
     Attributes:
-        anchor: The leadership at which it arrived.
+        primary: The leadership at which it arrived.
         pending: Its request.
         has_waited: Whether it has let a partition's own entry go first.
-        members: The leaderships of its partitions, the anchor first, once it is evaluated.
+        members: The leaderships of its partitions, the primary first, once it is evaluated.
         results: What all its actions did, once it is in an entry.
         cold_at: The member at which it met a cold item.
     """
 
-    anchor: Leadership
+    primary: Leadership
     pending: PendingWrite
     has_waited: bool = False
     members: Sequence[Leadership] = ()
@@ -100,21 +100,21 @@ class SharedLeading:
         self._queued_bytes = 0
         self._standing = StandingQueue()
 
-    def take(self, anchor: Leadership, pending: PendingWrite) -> None:
-        """Queue a transaction that is new to its anchor, or refuse it when the queue is full or stays old."""
+    def take(self, primary: Leadership, pending: PendingWrite) -> None:
+        """Queue a transaction that is new to its primary, or refuse it when the queue is full or stays old."""
         size = self._queued_bytes + pending.size_bytes
         if len(self._queue) + len(self._held) >= QUEUE_REQUESTS_MAX or size > QUEUE_BYTES_MAX:
-            anchor.writes.give_up(pending, QUEUE_FULL)
+            primary.writes.give_up(pending, QUEUE_FULL)
             return
         if (
             self._queue
-            and len(anchor.writes.by_request_id) > BACKLOG_MIN  # tables share this queue
+            and len(primary.writes.by_request_id) > BACKLOG_MIN  # tables share this queue
             and self._standing.refuses(self._queue[0].pending.arrived, pending.arrived)
         ):
-            anchor.writes.give_up(pending, QUEUE_OLD)
+            primary.writes.give_up(pending, QUEUE_OLD)
             return
         self._queued_bytes = size
-        self._queue.append(_Joint(anchor, pending))
+        self._queue.append(_Joint(primary, pending))
         if len(self._queue) == 1:
             self._call_next(self._propose)
 
@@ -132,12 +132,12 @@ class SharedLeading:
         waiting, cold = [], []
         while queue and entry.has_room:
             joint = queue.popleft()
-            if joint.anchor.is_over:
+            if joint.primary.is_over:
                 _refuse(joint)
             elif joint.pending.is_abandoned(now):
-                joint.anchor.writes.give_up(joint.pending, DEADLINE_PASSED)
+                joint.primary.writes.give_up(joint.pending, DEADLINE_PASSED)
             elif joint.pending.old_items is OldItems.REFUSED:
-                joint.anchor.writes.give_up(joint.pending, DISK_BUSY)
+                joint.primary.writes.give_up(joint.pending, DISK_BUSY)
             else:
                 try:
                     if not self._try(joint, entry):
@@ -162,7 +162,9 @@ class SharedLeading:
         parts = zip(joint.members, (request, *others), strict=True)
         keys = [key for member, part in parts for key in keys_read_by(part, member.transactions)]
         self._held[joint] = None
-        (joint.cold_at or joint.anchor).held.load(joint.pending, keys, partial(self._loaded, joint))
+        (joint.cold_at or joint.primary).held.load(
+            joint.pending, keys, partial(self._loaded, joint)
+        )
 
     def _loaded(self, joint: _Joint) -> None:
         if joint in self._held:  # else the term is over
@@ -214,11 +216,11 @@ def _can_take(member: Leadership, part: Write, is_begun: bool) -> bool:
 
 
 def _refuse(joint: _Joint) -> None:
-    joint.anchor.writes.finish(joint.pending, joint.anchor.owner.status.refusal)
+    joint.primary.writes.finish(joint.pending, joint.primary.owner.status.refusal)
 
 
 def _send_apart(joint: _Joint) -> None:
-    joint.anchor.writes.finish(joint.pending, partial(TransactionAt, outcome=APART))
+    joint.primary.writes.finish(joint.pending, partial(TransactionAt, outcome=APART))
 
 
 class _JointEntry:
@@ -280,7 +282,7 @@ class _JointEntry:
                     reason = "replica out of service"
                     # Not now: a replica that fails hands the group over, and the others' shares would be refused.
                     self._afterwards.append(partial(member.owner.fail, error))
-                joint.anchor.writes.give_up(joint.pending, reason)
+                joint.primary.writes.give_up(joint.pending, reason)
                 return None
             except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on
                 member.failures.note(part, error)
@@ -295,9 +297,9 @@ class _JointEntry:
             _send_apart(joint)
             return
         self._size_bytes += size_bytes
-        # The anchor remembers the results of all. It is not charged for the others'.
+        # The primary remembers the results of all. It is not charged for the others'.
         others = [result for effect in effects[1:] for result in effect.results]
-        joint.anchor.owner.status.load.count_joint(others)
+        joint.primary.owner.status.load.count_joint(others)
         joint.results = effects[0].results = effects[0].results + others
         for member, part, effect in zip(joint.members, parts, effects, strict=True):
             member.add(part, effect, None)
@@ -338,13 +340,13 @@ class _JointEntry:
                 self._answer(joint)
             else:
                 reason = f"leadership lost, proposal {outcome.value}"
-                joint.anchor.writes.finish(joint.pending, partial(OutcomeUnknown, reason=reason))
+                joint.primary.writes.finish(joint.pending, partial(OutcomeUnknown, reason=reason))
 
     def _answer(self, joint: _Joint) -> None:
         (position, feed_position), *others = [self.members[member] for member in joint.members]
         results = joint.results or []
         send = partial(
-            joint.anchor.writes.finish,
+            joint.primary.writes.finish,
             joint.pending,
             lambda id_: Written(id_, results, position, feed_position, others=others),
         )
@@ -357,10 +359,10 @@ class _JointEntry:
 
 def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[int]) -> None:
     """Answer a transaction that changes nothing, once everything that it has read is committed."""
-    anchor, pending, first = joint.anchor, joint.pending, evaluated[0]
-    anchor.owner.status.load.add(writes=1)  # it costs no less than a small item's write
+    primary, pending, first = joint.primary, joint.pending, evaluated[0]
+    primary.owner.status.load.add(writes=1)  # it costs no less than a small item's write
     if not isinstance(first, Effect | Refusal):  # done before under its token, or given up
-        anchor.unlogged.answer(pending, first, rests_on[0])
+        primary.unlogged.answer(pending, first, rests_on[0])
         return
     refused = _refusal(pending.request, evaluated)
     left, is_certain = len(joint.members), True
@@ -375,7 +377,7 @@ def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[i
             return
         position, *others = [member.owner.status.position for member in joint.members]
         answer = replace(refused, position=position, others=others)
-        anchor.writes.finish(pending, lambda id_: replace(answer, id=id_))
+        primary.writes.finish(pending, lambda id_: replace(answer, id=id_))
 
     for member, number in zip(joint.members, rests_on, strict=True):
         member.unlogged.when_certain(number, confirmed)

@@ -66,7 +66,7 @@ class Shared(Protocol):
 
     leaderships: "dict[int, Leadership]"
 
-    def take(self, anchor: "Leadership", pending: PendingWrite) -> None:
+    def take(self, primary: "Leadership", pending: PendingWrite) -> None:
         """Queue a transaction over several partitions of the group."""
 
 

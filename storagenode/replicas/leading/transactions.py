@@ -144,7 +144,7 @@ class LeaderTransactions(EntryPart):
         # Digests and proposals of the tokens that are not applied yet.
         self._tokens: dict[bytes, tuple[bytes, int]] = {}
         # Clients may already know that transactions with marks here are committed: an earlier leader may have
-        # received any decision. So reads wait, and the anchor is asked at once.
+        # received any decision. So reads wait, and the primary partition is asked at once.
         inherited = owner.transactions.prepared
         self._acknowledged = set(inherited)
         old = self._now() - ABANDONED_S
@@ -272,7 +272,8 @@ class LeaderTransactions(EntryPart):
     def acknowledge_early(self, step: TransactionStep) -> bool:
         """Whether this queued step is as good as done for all later requests.
 
-        Writes come after it, reads wait for it, and a later leader asks the anchor before it shows what it changes.
+        Writes come after it, reads wait for it, and a later leader asks the primary before it shows what it
+        changes.
         """
         prepared = self._owner.transactions.prepared.get(step.transaction)
         if step.kind not in (COMMIT, CANCEL) or prepared is None or prepared.mark != step.mark:
@@ -284,7 +285,7 @@ class LeaderTransactions(EntryPart):
         return True
 
     def _lacks_time(self, step: TransactionStep) -> bool:
-        """Whether a COMMIT must wait until the anchor is asked: the archive needs the time of the decision."""
+        """Whether a COMMIT must wait until the primary is asked: the archive needs the time of the decision."""
         return not step.timestamp and self._feed.is_archived
 
     def has_acknowledged(self, transactions: Sequence[bytes]) -> bool:
@@ -319,14 +320,14 @@ class LeaderTransactions(EntryPart):
     def passes_fence(self, request: Write, step: TransactionStep) -> bool:
         """Whether a step ends a transaction, or only learns of an earlier outcome. Others would begin a change.
 
-        A decision counts as a beginning, because it changes the anchor's items without a mark.
+        A decision counts as a beginning, because it changes the primary's items without a mark.
         """
         if step.kind == PREPARE:
             return step.transaction in self._view.prepared
         if step.kind not in (DECIDE, TRY, JOINT):
             return True
-        anchor = min(action.key for action in request.actions)
-        return bool(step.token) and self._remembered(step.token, anchor)[0] is not None
+        primary = min(action.key for action in request.actions)
+        return bool(step.token) and self._remembered(step.token, primary)[0] is not None
 
     def check(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
@@ -362,12 +363,12 @@ class LeaderTransactions(EntryPart):
         """Return a participant's refusal if a conversion has brought it the step's token.
 
         Keys begin with a table's id, and two clusters may number the same tables in another order. A transaction
-        over several tables then has another anchor in each. Only partitions that a copy has loaded look for this.
+        over several tables then has another primary in each. Only partitions that a copy has loaded look for this.
         """
         if not self._feed.stands_at(ROUNDS_SOURCE)[0].upto_key:
             return None
         smallest = min(action.key for action in request.actions)
-        digest = None if smallest == step.anchor else self._stored_digest(step.token, smallest)
+        digest = None if smallest == step.primary else self._stored_digest(step.token, smallest)
         if digest is None:
             return None
         return _DONE_BEFORE if digest == step.digest else _OTHER_REQUEST
@@ -390,7 +391,7 @@ class LeaderTransactions(EntryPart):
         after = {key: (body, size) for key, body, size in effect.mutations}
         prepared = Prepared(
             transaction,
-            step.anchor,
+            step.primary,
             step.token,
             step.digest,
             [_decided_action(action, after) for action in request.actions],
@@ -413,11 +414,11 @@ class LeaderTransactions(EntryPart):
     def _decide(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal | Reply, int]:
-        """Commit: apply the anchor's part and record the decision for the participants, in one entry."""
+        """Commit: apply the primary's part and record the decision for the participants, in one entry."""
         transaction = step.transaction
-        anchor = min(map(_key_of, request.actions))
+        primary = min(map(_key_of, request.actions))
         if step.token:
-            digest, rests_on = self._remembered(step.token, anchor)
+            digest, rests_on = self._remembered(step.token, primary)
             if digest == NOT_WHOLE:
                 return _NOT_WHOLE, rests_on
             if digest is not None:
@@ -426,7 +427,7 @@ class LeaderTransactions(EntryPart):
         if self._may_have_lost_decision(request, step):
             # A coordinator that began anew would have the participants do their parts twice.
             if step.token:
-                self.wanted.append(Remembered(step.token, NOT_WHOLE, anchor))
+                self.wanted.append(Remembered(step.token, NOT_WHOLE, primary))
             return _NOT_WHOLE, 0
         if (step.participants or step.kind == JOINT) and self._view.is_given_up(transaction):
             # Probe: a decision is refused because its transaction was given up.
@@ -442,9 +443,9 @@ class LeaderTransactions(EntryPart):
             return Effect(results=effect.results), rests_on
         changes: list[TransactionChange] = []
         if step.participants:
-            changes.append(Decided(transaction, anchor, step.token, step.participants))
+            changes.append(Decided(transaction, primary, step.token, step.participants))
         if step.token:
-            changes.append(Remembered(step.token, step.digest, anchor))
+            changes.append(Remembered(step.token, step.digest, primary))
         effect.transaction = changes or None
         return effect, rests_on
 
@@ -452,21 +453,21 @@ class LeaderTransactions(EntryPart):
         """Whether an earlier copy of a DECIDE may have been done in the entries that a recovery has lost."""
         return request.is_repeated and 0 < step.oldest_mark_us <= self._view.recovered_us
 
-    def _remembered(self, token: bytes, anchor: bytes) -> tuple[bytes | None, int]:
+    def _remembered(self, token: bytes, primary: bytes) -> tuple[bytes | None, int]:
         """Digest of the request that was done under a token, and the proposal that says so."""
-        return self._tokens.get(token) or (self._stored_digest(token, anchor), 0)
+        return self._tokens.get(token) or (self._stored_digest(token, primary), 0)
 
-    def _stored_digest(self, token: bytes, anchor: bytes) -> bytes | None:
+    def _stored_digest(self, token: bytes, primary: bytes) -> bytes | None:
         newest = self._view.generation
-        record = self._engine_get(token_key(newest, anchor, token))
+        record = self._engine_get(token_key(newest, primary, token))
         if record is None and newest:
-            record = self._engine_get(token_key(newest - 1, anchor, token))
+            record = self._engine_get(token_key(newest - 1, primary, token))
         return None if record is None else token_digest(record)
 
-    def token_keys(self, token: bytes, anchor: bytes) -> list[bytes]:
+    def token_keys(self, token: bytes, primary: bytes) -> list[bytes]:
         """Return the engine keys under which a token may be remembered."""
         newest = self._view.generation
-        return [token_key(each, anchor, token) for each in range(max(newest - 1, 0), newest + 1)]
+        return [token_key(each, primary, token) for each in range(max(newest - 1, 0), newest + 1)]
 
     def _done_before(self, token: bytes) -> Callable[[int, int], Answer]:
         def make(request_id: int, _position: int) -> Answer:
@@ -552,7 +553,7 @@ class LeaderTransactions(EntryPart):
         decided = self._view.decided.get(step.transaction)
         if decided is not None:
             if step.digest == NOT_WHOLE and decided.token:
-                self.wanted.append(Remembered(decided.token, NOT_WHOLE, decided.anchor))
+                self.wanted.append(Remembered(decided.token, NOT_WHOLE, decided.primary))
             self.wanted.append(Forgotten(step.transaction))
         return Effect(), 0
 
@@ -560,14 +561,14 @@ class LeaderTransactions(EntryPart):
         """Report what became of a transaction. An undecided one is given up before that is reported."""
         transaction = step.transaction
         if transaction in self._view.decided:
-            # Probe: an anchor is asked about a transaction that it has decided.
+            # Probe: a primary is asked about a transaction that it has decided.
             return Reply(self._decided_before(transaction)), self._numbers.get(transaction, 0)
         # A question under a request id is always logged. The memory of requests then refuses a late JOINT,
         # which has no marks that a floor could cover.
         if not request.request_id and self._view.is_given_up(transaction, step.timestamp):
-            # Probe: an anchor is asked about a transaction that it has given up before.
+            # Probe: a primary is asked about a transaction that it has given up before.
             return Reply(_answer(CANCELLED)), self._given_up_number
-        # Probe: an anchor gives up a transaction that it does not know.
+        # Probe: a primary gives up a transaction that it does not know.
         return Effect(transaction=[GivenUp(transaction, marked_us=step.timestamp)]), 0
 
     def _decided_before(self, transaction: bytes) -> Callable[[int, int], Answer]:

@@ -175,7 +175,7 @@ class Writes:
         elif (
             step is not None
             and self._transactions.acknowledge_early(step)
-            # Else a new leader might have asked the anchor already, before there was a decision.
+            # Else a new leader might have asked the primary partition already, before there was a decision.
             and self._owner.status.group.lease_is_valid()
         ):
             link.send(StepReceived(request.id))

@@ -1,7 +1,8 @@
 """Finds marks and decisions whose coordinator has stopped, and ends them.
 
-    a mark        its anchor is asked for the outcome. A transaction that is undecided by then never commits; the
-                  mark is applied or released. Marks that a new leader finds count as old: reads wait for them
+    a mark        its primary partition is asked for the outcome. A transaction that is undecided by then never
+                  commits; the mark is applied or released. Marks that a new leader finds count as old: reads wait
+                  for them
     a decision    the participants are asked (again) to apply their parts; when all have, it is forgotten. If
                   a recovery has cost a part, that is logged, and the token never reports a success
 
@@ -195,10 +196,10 @@ class TransactionResolver:
     # --- marks ---
 
     async def _end_mark(self, replica: Replica, prepared: Prepared) -> str:
-        """Ask the anchor for a transaction's outcome and apply it to the mark; return it, or empty if unknown."""
+        """Ask the primary for a transaction's outcome and apply it to the mark; return it, or empty if unknown."""
         transaction, mark = prepared.transaction, prepared.mark
         question = TransactionStep(
-            ASK, transaction, [prepared.anchor], timestamp=prepared.timestamp
+            ASK, transaction, [prepared.primary], timestamp=prepared.timestamp
         )
         answer = await self._tell(question)
         is_committed, timestamp = False, 0
@@ -213,11 +214,11 @@ class TransactionResolver:
             # A partition loses its row only when it has no decision, and can make none (docs/decisions/0009).
             pass
         elif not isinstance(answer, Written):
-            # Probe: a mark stays because its anchor does not answer.
+            # Probe: a mark stays because its primary does not answer.
             return ""
         kind: StepKind = COMMIT if is_committed else CANCEL
         keys = [action.key for action in prepared.actions]
-        # An anchor that has lost its decision in a recovery says the same as one that never made it. The router
+        # A primary that has lost its decision in a recovery says the same as one that never made it. The router
         # may know better, and still send COMMIT.
         digest = b"" if is_committed else NOT_WHOLE
         step = TransactionStep(kind, transaction, keys, mark, digest=digest, timestamp=timestamp)
@@ -248,7 +249,7 @@ class TransactionResolver:
                     "table_ids": lost,
                 },
             )
-        # Probe: an anchor finishes a transaction in place of its router.
+        # Probe: a primary finishes a transaction in place of its router.
         own = TransactionStep(FORGET, decided.transaction, digest=NOT_WHOLE if lost else b"")
         if not isinstance(await self._send(replica.group_id, own), Written):
             return ""

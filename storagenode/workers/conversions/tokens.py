@@ -7,7 +7,7 @@ are added meanwhile. If it has no such notes, because it is new or they have gro
 from contextlib import closing
 
 from proto.wire.copy_messages import TOKENS_DONE, Token, TokenCursor
-from storagenode.engines.engine import View, anchor_and_token, token_range
+from storagenode.engines.engine import View, primary_and_token, token_range
 from storagenode.replicas.replica import Replica
 from storagenode.transactions.transaction_state import RecentTokens, token_digest
 
@@ -29,7 +29,7 @@ def next_tokens(
         added = [each for each in recent.added if each[0] > cursor.timestamp]
         recent = RecentTokens(cursor.timestamp, added)
     transactions.recent_tokens = recent
-    tokens = [Token(each.anchor, each.token, each.digest) for _, each in recent.added]
+    tokens = [Token(each.primary, each.token, each.digest) for _, each in recent.added]
     older, after = ([], after) if after == TOKENS_DONE else _page(replica, view, after, count_max)
     return tokens + older, TokenCursor(replica.timestamp or 1, after)
 
@@ -46,7 +46,7 @@ def _page(replica: Replica, view: View, after: bytes, count_max: int) -> tuple[l
         with closing(view.walk(start, end)) as records:
             for key, record in records:
                 if record is not None:
-                    tokens.append(Token(*anchor_and_token(key), token_digest(record)))
+                    tokens.append(Token(*primary_and_token(key), token_digest(record)))
                 if record is None or len(tokens) >= count_max:
                     return tokens, key
     return tokens, TOKENS_DONE

@@ -104,7 +104,7 @@ def test_a_token_of_the_application_is_good_for_one_request(client, things):
 
 
 def test_a_token_holds_at_once_and_when_its_table_is_made_anew(cluster, things, orders):
-    """The entries lie in the older table, so they decide which partition is the anchor."""
+    """The entries lie in the older table, so they decide which partition is the primary."""
     client = cluster.client()
     charge = {
         "TableName": orders,

@@ -29,10 +29,10 @@ async def test_a_batch_leaves_unprocessed_what_does_not_fit(count):
 @on_loop
 async def test_an_acknowledged_transaction_is_done_whole(count):
     async with started() as db:
-        await db.call("CreateTable", **create_request("anchor", "S"))
+        await db.call("CreateTable", **create_request("first", "S"))
         keys = await fill(db, count)
         actions = [{"Delete": {"TableName": "items", "Key": key}} for key in keys]
-        actions.append({"Put": {"TableName": "anchor", "Item": keys[0]}})
+        actions.append({"Put": {"TableName": "first", "Item": keys[0]}})
         await db.call("TransactWriteItems", TransactItems=actions)
         await db.put("k19")
         assert await db.keys(ConsistentRead=True) == ["k19"]

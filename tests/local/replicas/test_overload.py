@@ -12,7 +12,7 @@ from tests.local.database import HERE, Refused, on_loop, started
 from tests.support import vectors
 
 KEY = {"pk": {"S": "a"}}
-TABLES = ("quiet", "busy")  # the first has the anchor of a transaction
+TABLES = ("quiet", "busy")  # the first has the primary partition of a transaction
 PUT = [{"PutRequest": {"Item": KEY}}]
 THROTTLED = {
     "GetItem": {"TableName": "busy", "Key": KEY},

@@ -269,7 +269,7 @@ def _sometimes_without_time(run: Run) -> Callable[..., None]:
 
 
 def _sometimes_from_memory(world: World) -> Callable[..., None]:
-    """An anchor answers as it does when it is asked a second time."""
+    """A primary partition answers as it does when it is asked a second time."""
     commit = WriteTransaction._commit
 
     def committing(self: WriteTransaction) -> None:

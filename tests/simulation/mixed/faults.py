@@ -115,7 +115,7 @@ class OpenTransactions(Part):
             ]
             victims += [node, *followers[: rng.random() < 0.3]]
             if replica.transactions.decided:
-                took_effect("an anchor lost its leader while it held a decision")
+                took_effect("a primary lost its leader while it held a decision")
         for process in victims:
             process.end(machine=False)
             world.after(0.2 + 2 * rng.random(), process.restart)

@@ -42,7 +42,7 @@ class Counters:
     """A cluster of three nodes with a table of two partitions, and counters in both.
 
     Attributes:
-        low: A counter in the anchor's partition.
+        low: A counter in the primary partition.
         high: The counter with the greatest key of the other partition: a split takes it away.
         steps: Kinds of the steps that the router has sent.
         takers: By kind of step: gets the next one and who waits for its answer, instead of the client.
@@ -179,7 +179,7 @@ class Counters:
     def step(self, kind: Any) -> None:
         """Take a step of somebody else's transaction for the high counter, and wait for its first answer."""
         write, answers = self.writes[self.high], []
-        step = TransactionStep(kind, b"t" * 16, [self.key(self.high)], anchor=self.key(self.low))
+        step = TransactionStep(kind, b"t" * 16, [self.key(self.high)], primary=self.key(self.low))
         if kind == CANCEL:
             mark = self.replica(self.high).transactions.prepared[step.transaction].mark
             step = structs.replace(step, mark=mark)

@@ -146,7 +146,7 @@ def test_a_retry_is_not_done_again(counters):
     answer_is_lost(counters, lambda: counters.leave(counters.high))
 
 
-def test_a_retry_is_not_done_again_when_the_anchor_has_split_and_left(counters):
+def test_a_retry_is_not_done_again_when_the_primary_has_split_and_left(counters):
     def meanwhile() -> None:
         counters.split(counters.low)
         counters.leave(counters.low)
@@ -183,7 +183,7 @@ def first_copy_comes_behind_a_refusal(counters: Counters) -> None:
     counters.wait(lambda: replies)
     assert codes(replies[0]) == ["ConditionalCheckFailed", "None"]
     counters.call("UpdateItem", addition(counters.high))
-    # So late that the anchor remembers no request of that time.
+    # So late that the primary partition remembers no request of that time.
     counters.replica(counters.low).memory.expire(1 << 60)
     answers: list[Answer] = []
     counters.send(request, answers.append)
@@ -219,7 +219,7 @@ def test_a_partition_at_its_limit_refuses_its_part(counters):
     assert counters.values() == (1, 1)
 
 
-def test_no_joint_is_sent_while_a_node_of_the_anchor_does_not_know_it(counters):
+def test_no_joint_is_sent_while_a_node_of_the_primary_does_not_know_it(counters):
     route = counters.client.route(counters.group(counters.low))
     follower = next(node for node in route.nodes if node is not route.leader)
     follower.features &= ~features.JOINT_TRANSACTIONS

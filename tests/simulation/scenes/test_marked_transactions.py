@@ -85,7 +85,7 @@ def token_is_repeated_to_a_new_leader(counters: Counters) -> None:
     low, high = counters.values()
     token = f"once after {low}"
     assert counters.transact(ClientRequestToken=token)[0] == 200
-    # An anchor that still has its decision answers the repeat without any memory of tokens.
+    # A primary partition that still has its decision answers the repeat without any memory of tokens.
     counters.wait(lambda: not counters.cluster.open_transactions())
     restart_nodes(counters)
     assert counters.values() == (low + 1, high + 1)
@@ -96,7 +96,7 @@ def token_is_repeated_to_a_new_leader(counters: Counters) -> None:
 def participant_asks_after_the_answer(counters: Counters) -> None:
     low, high = counters.values()
     acknowledge_with_commit_lost(counters)
-    # The participant asks first: the anchor's own reminder is late.
+    # The participant asks first: the primary's own reminder is late.
     late = mock.AsyncMock(return_value=Unavailable(0, "late"))
     with mock.patch.object(TransactionResolver, "_commit", late):
         counters.wait(lambda: not has_mark(counters))

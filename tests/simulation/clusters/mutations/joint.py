@@ -24,7 +24,7 @@ _RULE_OUT = WriteTransaction._rule_out
 
 
 def _add_without_id(self: Leadership, request: Write, effect: Effect, pending: Any) -> None:
-    """The anchor does not remember that it was done."""
+    """The primary partition does not remember that it was done."""
     if request.others is not None:
         request = structs.replace(request, request_id=b"")
     _ADD(self, request, effect, pending)
@@ -47,7 +47,7 @@ def _leave_first_copy(self: WriteTransaction) -> None:
 
 
 def _pass_marks(self: Evaluator, part: Write, step: TransactionStep) -> Any:
-    """Only the anchor's marks are in the way."""
+    """Only the primary's marks are in the way."""
     transactions = self._transactions
     locked, transactions.locked = transactions.locked, {}
     try:

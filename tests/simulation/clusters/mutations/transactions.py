@@ -32,7 +32,7 @@ from storagenode.workers.abandoned_transactions.resolver import TransactionResol
 def _pass_marks_deciding(
     self: LeaderTransactions, request: Write, step: TransactionStep, evaluate: Any
 ) -> Any:
-    """Marks of others do not keep an anchor from doing its part."""
+    """Marks of others do not keep a primary partition from doing its part."""
     locked, self.locked = self.locked, {}
     try:
         return _DECIDE(self, request, step, evaluate)
@@ -100,7 +100,7 @@ def _end_after_one_round(self: ReadTransaction) -> None:
     self._end()
 
 
-def _forget_tokens(self: LeaderTransactions, token: bytes, anchor: bytes) -> Any:
+def _forget_tokens(self: LeaderTransactions, token: bytes, primary: bytes) -> Any:
     """Only the leader that does a transaction knows its token, until it is applied."""
     return self._tokens.get(token, (None, 0))
 
@@ -124,7 +124,7 @@ _COMMIT_STEP = LeaderTransactions._commit
 def _forget_when_received(
     self: WriteTransaction, steps: Any, then: Any, done: Any, deadline: float
 ) -> None:
-    """The anchor forgets a decision when everybody has heard of it, done or not."""
+    """The primary forgets a decision when everybody has heard of it, done or not."""
 
     def received(has_all: bool) -> None:
         then(has_all)

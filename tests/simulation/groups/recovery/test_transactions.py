@@ -15,7 +15,7 @@ from tests.simulation.clusters.copies import contents
 from tests.simulation.groups.recovery.operator import Operator, lose_and_recover
 from tests.simulation.patching import mutated, no, nothing, yes
 from tests.simulation.scenes.calm import calm_cluster
-from tests.simulation.scenes.late_copies.test_endings import ANCHOR, OTHER, THIRD, Scene
+from tests.simulation.scenes.late_copies.test_endings import OTHER, PRIMARY, THIRD, Scene
 
 NOBODY_ASKS = ((TransactionResolver, "look", nothing),)
 GONE_MEANS_DONE = (LeaderTransactions, "_was_committed", yes)
@@ -82,7 +82,7 @@ class Outage(Scene):
 
     def values(self):
         self.wait(lambda: not self.cluster.open_transactions())
-        return [contents(self.cluster, name).get("x") for name in (ANCHOR, OTHER, THIRD)]
+        return [contents(self.cluster, name).get("x") for name in (PRIMARY, OTHER, THIRD)]
 
 
 @contextmanager
@@ -124,7 +124,7 @@ def test_a_decided_transaction_whose_mark_is_lost_is_named_and_never_acknowledge
             (named,) = scene.recover(disks)
             assert named >= set(scene.ids.values())
             assert scene.release() == status
-            assert scene.repeat() == status, "while the anchor has its decision"
+            assert scene.repeat() == status, "while the primary has its decision"
         assert scene.values() == [1, 0 if disks == 2 else None, 1]
         assert scene.repeat() == status, "when it has only the token"
         logged = [each.table_ids for each in caplog.records if WARNING in each.getMessage()]
@@ -135,7 +135,7 @@ def test_a_decided_transaction_whose_mark_is_lost_is_named_and_never_acknowledge
 def test_a_transaction_whose_decision_is_lost_is_not_acknowledged_but_can_be_repeated(
     tmp_path, bugs, status
 ):
-    with outage(tmp_path, ANCHOR, *bugs) as scene:
+    with outage(tmp_path, PRIMARY, *bugs) as scene:
         scene.stop_one()
         with mutated(NOBODY_ASKS):
             scene.begin_up_to(COMMIT)
@@ -147,7 +147,7 @@ def test_a_transaction_whose_decision_is_lost_is_not_acknowledged_but_can_be_rep
 
 @pytest.mark.parametrize(("bugs", "status"), [((), 500), ((UNKNOWN_MEANS_UNDECIDED,), 200)])
 def test_a_router_that_never_heard_of_a_lost_decision_does_not_begin_anew(tmp_path, bugs, status):
-    with outage(tmp_path, ANCHOR, *bugs) as scene:
+    with outage(tmp_path, PRIMARY, *bugs) as scene:
         scene.stop_one()
         scene.begin_up_to(DECIDE)
         ((request, on_answer, *rest),) = scene.held
@@ -194,4 +194,4 @@ def test_the_plan_names_the_items_that_a_disk_still_has(tmp_path):
             node.restart()
         operator.recover()
     (line,) = (each for each in operator.lines if f"{OTHER} (unknown, at " in each)
-    assert all(f'{name} {{"pk": {{"S": "x"}}}}' in line for name in (ANCHOR, THIRD))
+    assert all(f'{name} {{"pk": {{"S": "x"}}}}' in line for name in (PRIMARY, THIRD))

@@ -198,7 +198,7 @@ class KeyWork(Work):
             for index, names in values
             for name in names
         ]
-        heads += [head.replace(b"\0", b"\0\xff") for head in heads]  # as a token has its anchor
+        heads += [head.replace(b"\0", b"\0\xff") for head in heads]  # as a token has its primary
 
         def has_any(store) -> bool:
             keys = [*store.durable, *(key for batch, _ in store.batches for key, _ in batch)]

@@ -33,14 +33,14 @@ from tests.simulation.operator.volume import Volume
 from tests.simulation.patching import mutated, no, nothing
 from tests.support.keyed_tables import under
 
-ANCHOR, OTHER, THIRD = "anchor", "other", "third"
+PRIMARY, OTHER, THIRD = "first", "other", "third"
 NOBODY_ASKS = ((TransactionResolver, "look", nothing),)
 
 
 class Scene:
     """Tables with the item `x`. With `is_apart`, the table `apart` is alone on three more nodes, `far`."""
 
-    def __init__(self, world, cluster, is_apart, apart=ANCHOR):
+    def __init__(self, world, cluster, is_apart, apart=PRIMARY):
         self.world, self.cluster = world, cluster
         world.archive_store = Volume(world)
         world.run(1.0)
@@ -50,7 +50,7 @@ class Scene:
             node.master_keys = cluster.nodes[0].master_keys
         self.wait(lambda: len(self.view.nodes) == len(cluster.nodes))
         self.ids = {}
-        for name in (ANCHOR, OTHER, THIRD):
+        for name in (PRIMARY, OTHER, THIRD):
             nodes = self.far if is_apart and name == apart else cluster.nodes[:3]
             with self.placing(nodes):
                 create(cluster, name)
@@ -130,7 +130,7 @@ class Scene:
             self.transact((COMMIT, OTHER))
             call(self.cluster, "KMS.DisableKey", KeyId=key)
             self.run(3.0)
-        self.delete(ANCHOR)
+        self.delete(PRIMARY)
         self.run(3.0)
         assert "not done everywhere" in self.deletions()[0]
         return key
@@ -142,12 +142,12 @@ def staged(directory, *, is_apart=False):
         yield Scene(*stage, is_apart)
 
 
-def anchor_has_no_leader(directory):
+def primary_has_no_leader(directory):
     with staged(directory, is_apart=True) as scene:
         scene.transact((COMMIT, OTHER))
         for node in scene.far:
             node.end(machine=False)
-        scene.delete(ANCHOR)
+        scene.delete(PRIMARY)
         scene.run(4.0)
         for node in scene.far:
             node.restart()
@@ -163,15 +163,15 @@ def decision_follows_the_last_look(directory):
         return looks[-1]
 
     with staged(directory) as scene, mutated(((Endings, "fence", fence_and_stall),)):
-        scene.transact((DECIDE, ANCHOR), (COMMIT, OTHER))
-        scene.begin_deletion(ANCHOR)
+        scene.transact((DECIDE, PRIMARY), (COMMIT, OTHER))
+        scene.begin_deletion(PRIMARY)
         scene.wait(lambda: looks)
         scene.cluster.routers[0].post(lambda: scene.send(*scene.held[0]))
         return scene.outcome(OTHER, THIRD)
 
 
 @pytest.mark.parametrize(
-    ("play", "value"), [(anchor_has_no_leader, 1), (decision_follows_the_last_look, 0)]
+    ("play", "value"), [(primary_has_no_leader, 1), (decision_follows_the_last_look, 0)]
 )
 def test_the_other_tables_have_all_of_a_transaction_or_nothing(tmp_path, play, value):
     assert play(tmp_path) == [value, value]
@@ -180,7 +180,7 @@ def test_the_other_tables_have_all_of_a_transaction_or_nothing(tmp_path, play, v
 
 
 @pytest.mark.parametrize(("disks", "has_mark"), [(2, False), (2, True), (3, True)])
-def test_a_lost_anchor_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, has_mark):
+def test_a_lost_primary_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, has_mark):
     with staged(tmp_path, is_apart=True) as scene:
         if has_mark:
             scene.transact((COMMIT, OTHER))
@@ -190,13 +190,13 @@ def test_a_lost_anchor_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, ha
             node.end(machine=True)
             node.machine.wipe()
             node.restart()
-        scene.delete(ANCHOR)
+        scene.delete(PRIMARY)
         if has_mark:
             scene.wait(lambda: "quorate recover" in scene.deletions()[0])
             operator.recover()
             listed = [set(map(table_id_of, keys)) for keys in operator.shown[0].partial.values()]
             # One disk that is left has the decision.
-            assert listed == [{scene.ids[ANCHOR], scene.ids[OTHER]}] * (disks == 3)
+            assert listed == [{scene.ids[PRIMARY], scene.ids[OTHER]}] * (disks == 3)
             # Only the mark has the item.
             lines = "\n".join(operator.lines)
             assert (f'{OTHER} {{"pk": {{"S": "x"}}}}' in lines) == (disks == 3)
@@ -214,14 +214,14 @@ def test_a_last_backup_has_the_part_whose_commit_has_found_no_table(tmp_path):
             moved = WrongPartition(request.id, request.group)
             scene.cluster.routers[0].post(lambda: on_answer(moved))
             scene.run(1.0)
-        assert scene.outcome(ANCHOR, THIRD) == [1, 1]
+        assert scene.outcome(PRIMARY, THIRD) == [1, 1]
         (backup,) = call(scene.cluster, "ListBackups", BackupType="ALL")["BackupSummaries"]
         arn = backup["BackupArn"]
         call(scene.cluster, "RestoreTableFromBackup", TargetTableName="restored", BackupArn=arn)
         assert contents(scene.cluster, "restored") == {"x": 1}
 
 
-def test_a_locked_table_gets_its_part_after_the_anchors_table_is_gone(tmp_path):
+def test_a_locked_table_gets_its_part_after_the_primarys_table_is_gone(tmp_path):
     with staged(tmp_path) as scene:
         call(scene.cluster, "KMS.EnableKey", KeyId=scene.lock_with_a_mark())
         assert scene.outcome(OTHER, THIRD) == [1, 1]
@@ -289,12 +289,12 @@ def test_a_locked_tables_stream_ends_without_its_mark(tmp_path):
 @pytest.mark.parametrize("damaged", [2, 3])
 def test_damaged_replicas_still_vote_so_their_partition_is_not_lost(tmp_path, damaged):
     with mutated(((Healer, "heal", nothing),)), staged(tmp_path) as scene:
-        group = scene.view.partitions(scene.ids[ANCHOR]).rows[0].group
+        group = scene.view.partitions(scene.ids[PRIMARY]).rows[0].group
         for node in scene.cluster.nodes[:damaged]:
             node.post(partial(node.replicas[group].fail, "damaged"))
         silent = mock.AsyncMock(side_effect=NodeUnreachable("no answer"))
         with mutated(((StorageNodes, "configure_group", silent),)):
-            scene.delete(ANCHOR)
+            scene.delete(PRIMARY)
         assert scene.view.group(group) is not None
         if damaged == 3:
             Operator(scene.cluster).recover()

@@ -16,7 +16,7 @@ from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, Layout, three_regions
 
-ANCHOR, PARTICIPANT = TABLES = ("first", "second")
+PRIMARY, PARTICIPANT = TABLES = ("first", "second")
 APART_S = 15.0
 """Long enough for a conversion that waits for nothing, and for the closing of the partitions that it leaves."""
 
@@ -48,7 +48,7 @@ def leaders_stall_before_closing(regions, cluster):
     return mock.patch.object(PartitionLifecycle, "close", stalling)
 
 
-@pytest.mark.parametrize("converted", TABLES, ids=["anchor", "participant"])
+@pytest.mark.parametrize("converted", TABLES, ids=["primary", "participant"])
 @pytest.mark.parametrize("is_strong", [False, True], ids=["to strong", "to regional"])
 def test_a_decided_transaction_is_done_in_both_tables(is_strong, converted):
     with (

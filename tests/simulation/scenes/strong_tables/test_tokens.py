@@ -47,7 +47,7 @@ def test_a_token_holds_during_and_after_conversions_in_both_directions():
             assert code(token="alone") == ""
 
 
-def test_a_token_is_found_where_the_anchor_was():
+def test_a_token_is_found_where_the_primary_was():
     """The clusters number the tables in another order, and another region cannot ask the token's home."""
     with three_regions(0, Layout(NEAR)) as regions:
         for name in TABLES:

@@ -40,7 +40,7 @@ def _do_once(regions, *, converts):
     return cluster, row.group
 
 
-@pytest.mark.parametrize("converts", [False, True], ids=["anchor", "participant"])
+@pytest.mark.parametrize("converts", [False, True], ids=["primary", "participant"])
 def test_a_throttled_partition_may_have_the_token(converts):
     with three_regions(0, Layout(NEAR)) as regions:
         cluster, group = _do_once(regions, converts=converts)

@@ -242,9 +242,9 @@ def test_the_plan_says_what_becomes_of_keys_backups_and_triggers():
 @pytest.mark.parametrize(
     ("lost", "has_decision", "has_mark", "is_listed"),
     [
-        ("anchor", False, True, True),
-        ("anchor", True, True, False),
-        ("anchor", True, False, False),
+        ("primary", False, True, True),
+        ("primary", True, True, False),
+        ("primary", True, False, False),
         ("participant", True, False, True),
         ("participant", False, True, True),
         ("participant", True, True, False),
@@ -255,15 +255,15 @@ def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
     lost, has_decision, has_mark, is_listed
 ):
     items = {encode_key(TABLE_ID, TABLE.key_schema, {"pk": {"S": each}}): each for each in "ab"}
-    anchor, other = sorted(items)
-    first, second = ("ABC" if lost == each else "ADE" for each in ("anchor", "participant"))
+    primary, other = sorted(items)
+    first, second = ("ABC" if lost == each else "ADE" for each in ("primary", "participant"))
     places = [(1, LOW, other, first), (2, other, HIGH, second)]
     found = survey([row(*each) for each in places], A=[held(*each) for each in places], D=[], E=[])
     for group in [1] * has_decision + [2] * has_mark:
         found.disks["A"].transactions.add(
-            group=group, id=b"\7", anchor=anchor, is_decision=group == 1, keys=[other]
+            group=group, id=b"\7", anchor=primary, is_decision=group == 1, keys=[other]
         ).named.add(key=other, attributes=encode_item({"pk": {"S": items[other]}}))
-    unknown = f"orders (unknown, at {position_of(anchor):.6%} of the hashes)"
+    unknown = f"orders (unknown, at {position_of(primary):.6%} of the hashes)"
     line = f'  07: {unknown}; orders {{"pk": {{"S": "{items[other]}"}}}}'
     plan = plan_recovery(found)
     assert bool(plan.partial) == (line in describe(found, plan)) == is_listed

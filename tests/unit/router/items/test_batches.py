@@ -90,7 +90,7 @@ def test_a_partition_gets_one_message(harness):
 
 def test_actions_that_fail_leave_the_others_alone(harness):
     batch_write(harness, Things=[put("a", x={"S": "old"})])
-    prepare = TransactionStep(PREPARE, b"t" * 16, anchor=b"elsewhere")
+    prepare = TransactionStep(PREPARE, b"t" * 16, primary=b"elsewhere")
     harness.storage.answers(Write(0, 1, b"", harness.storage.requests[-1].actions, step=prepare))
     answer = batch_write(harness, Things=[put("b"), delete("a"), put("c")])
     assert answer == {"UnprocessedItems": {"Things": [delete("a")]}}

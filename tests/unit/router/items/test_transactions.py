@@ -119,7 +119,7 @@ def test_it_leaves_nothing_to_the_garbage_collector(harness, is_cancelled):
 
 
 def test_whoever_refuses_all_are_asked_and_nothing_is_done(harness):
-    """Also the anchor, which would have been asked last: each item has its reason."""
+    """Also the primary partition, which would have been asked last: each item has its reason."""
     harness.put({"pk": {"S": "a"}})
     harness.request("PutItem", {"TableName": "Wide", "Item": {"pk": {"S": "k1"}}})
     harness.storage.requests.clear()
@@ -158,7 +158,7 @@ def test_a_decision_that_was_sent_twice_and_refused_is_ruled_out_first(harness, 
     ]
     status, _ = transact(harness, put("a"), *wide("b"))
     assert status == (200 if is_done else 400)
-    # An answer from memory has no time, so the anchor is asked for that.
+    # An answer from memory has no time, so the primary is asked for that.
     ends = [ASK, COMMIT, FORGET] if is_done else [CANCEL]
     assert steps(harness) == [PREPARE, DECIDE, ASK, *ends]
     _, decided, asked, *_ = harness.storage.requests
@@ -172,7 +172,7 @@ def test_who_does_not_know_whether_it_is_decided_cancels_nothing(harness):
 
 
 def test_transactions_that_may_have_stopped_each_other_lock_in_order(harness):
-    """From the last partition up to the anchor: of all that do so one gets through."""
+    """From the last partition up to the primary: of all that do so one gets through."""
     harness.storage.weather = [lambda id_: Refused(id_, "TransactionConflictException", CONFLICT)]
     keys = [f"k{number}" for number in range(12)]
     assert transact(harness, put("a"), *wide(*keys))[0] == 200
@@ -468,10 +468,10 @@ def test_items_are_read_together_while_their_partition_is_split(asked):
 
 
 def test_a_partition_that_is_split_while_it_has_a_mark_is_told_in_both_parts():
-    harness = Harness().add_table(count=1).add_table(table("Anchor", table_id=299), first_group=20)
+    harness = Harness().add_table(count=1).add_table(table("First", table_id=299), first_group=20)
     names = [str(number) for number in range(20)]
     harness.storage.weather = [None, None, lambda _: harness.split(partitions(300, 2)[0].end)]
-    assert transact(harness, put("a", "Anchor"), *(put(name) for name in names)) == (200, {})
+    assert transact(harness, put("a", "First"), *(put(name) for name in names)) == (200, {})
     told = [r for r in harness.storage.requests if r.step.kind == COMMIT]
     assert [r.group for r in told] == [1, 1, 9] or [r.group for r in told] == [1, 9, 1]
     assert sorted(told[1].step.keys + told[2].step.keys) == sorted(told[0].step.keys)

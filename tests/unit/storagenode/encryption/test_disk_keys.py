@@ -81,7 +81,7 @@ def test_a_value_that_is_changed_moved_or_plain_is_damage(keys, key, is_locked):
 
 
 def test_a_plain_token_of_an_earlier_release_may_begin_like_an_encrypted_value(keys):
-    cipher, key = keys.cipher, token_key(1, b"anchor", b"token")
+    cipher, key = keys.cipher, token_key(1, b"primary", b"token")
     for head in (cipher.encrypt(KEYED, RECORD), cipher.node_head, NODE_MARK + b"\xff\xff"):
         record = token_record(head[:16].ljust(16))
         for value in (record, cipher.encrypt(key, record)):
@@ -93,7 +93,7 @@ def test_a_plain_token_of_an_earlier_release_may_begin_like_an_encrypted_value(k
 
 
 def test_a_damaged_token_is_reported_to_its_reader_and_can_still_be_removed(keys):
-    engine, key = EncryptingEngine(MemoryEngine(), keys.cipher), token_key(7, b"anchor", b"token")
+    engine, key = EncryptingEngine(MemoryEngine(), keys.cipher), token_key(7, b"primary", b"token")
     engine.write([(key, token_record(bytes(16)))])
     engine.stored.write([(key, engine.stored.get(key)[:-1])])
     with pytest.raises(Corruption):

@@ -196,7 +196,7 @@ def full_disk(_source, puller):
 def undecided(_source, puller):
     name, key = b"t" * 16, puller.key(1)
     prepare, cancel = (
-        TransactionStep(PREPARE, name, anchor=key),
+        TransactionStep(PREPARE, name, primary=key),
         TransactionStep(CANCEL, name, [key]),
     )
     puller.answers(Write(0, 1, b"", [puller.action(1, "held")], step=prepare))

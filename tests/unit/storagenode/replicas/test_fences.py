@@ -31,7 +31,7 @@ from proto.wire.transaction_messages import (
     REPEATED,
     GetTogether,
 )
-from storagenode.engines.engine import anchor_and_token, token_key
+from storagenode.engines.engine import primary_and_token, token_key
 from storagenode.replicas.log_entries import decode_state, encode_state
 from storagenode.transactions import transaction_state
 from storagenode.workers.conversions import reports
@@ -155,7 +155,7 @@ def test_a_replica_that_starts_from_a_checkpoint_has_the_fence(world):
 def test_a_prepared_transaction_ends_behind_the_fence_and_no_other_begins(world):
     mark = prepare(world, put("c")).position
     configured(world, fence=FENCED)
-    assert step(world, PREPARE, put("c"), anchor=b"a").position == mark
+    assert step(world, PREPARE, put("c"), primary=b"a").position == mark
     assert is_fenced(prepare(world, put("d"), transaction=OTHER))
     assert is_fenced(decide(world, put("d"), transaction=OTHER))
     assert isinstance(step(world, ASK, transaction=OTHER), Written)
@@ -176,7 +176,7 @@ def test_a_table_that_is_being_deleted_treats_transactions_as_a_fence_does(world
     assert (read(world, "c"), read(world, "d")) == (item("c"), None)
 
 
-def test_an_anchor_is_final_as_soon_as_it_may_forget_its_decisions(world):
+def test_a_primary_is_final_as_soon_as_it_may_forget_its_decisions(world):
     decide(world, put("c"))
     configured(world, fence=FENCED)
     step(world, FORGET)
@@ -264,10 +264,10 @@ def test_tokens_are_reported_page_by_page_and_as_they_come(world, monkeypatch):
     assert report(world, tokens=second.token_cursor, tokens_max=9).tokens == [new, *newer, *old]
 
 
-@pytest.mark.parametrize("anchor", [b"c", b"\0\1\0\xff\0", escaped(b"a\0") + b"\1"])
-def test_a_tokens_key_gives_its_anchor_back(anchor):
+@pytest.mark.parametrize("primary", [b"c", b"\0\1\0\xff\0", escaped(b"a\0") + b"\1"])
+def test_a_tokens_key_gives_its_primary_back(primary):
     token = b"\0\1" * 8
-    assert anchor_and_token(token_key(1, anchor, token)) == (anchor, token)
+    assert primary_and_token(token_key(1, primary, token)) == (primary, token)
 
 
 def test_the_feed_is_kept_for_the_copy_up_to_a_bound(world, monkeypatch):

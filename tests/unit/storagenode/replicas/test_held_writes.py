@@ -101,7 +101,7 @@ def test_held_writes_are_bounded(monkeypatch):
 
 
 def step(world, kind, *actions, mark=0):
-    step = TransactionStep(kind, b"t" * 16, [b"b"], mark, anchor=b"a")
+    step = TransactionStep(kind, b"t" * 16, [b"b"], mark, primary=b"a")
     world.replica.on_write(world.link, Write(world.next_id(), 7, b"", list(actions), step=step))
 
 

@@ -72,11 +72,11 @@ def step(world, kind, *actions, **members):
 
 def prepare(world, *actions, **members):
     """As at a participant."""
-    return step(world, PREPARE, *actions, anchor=b"a", **members)
+    return step(world, PREPARE, *actions, primary=b"a", **members)
 
 
 def decide(world, *actions, transaction=T, **members):
-    """As at the anchor, with a participant elsewhere."""
+    """As at the primary partition, with a participant elsewhere."""
     members.setdefault("request_id", transaction)
     members.setdefault("participants", ELSEWHERE)
     return step(world, DECIDE, *actions, transaction=transaction, **members)
@@ -139,7 +139,7 @@ def test_transactions_that_meet_are_told_item_by_item(world):
 
 
 def test_a_refusal_by_a_mark_that_is_only_proposed_waits_for_it(world):
-    assert ask(world, PREPARE, more("b"), anchor=b"b") == []
+    assert ask(world, PREPARE, more("b"), primary=b"b") == []
     world.group.synced()
     world.write(put("b"))
     world.environment.turn()
@@ -151,7 +151,7 @@ def test_a_refusal_by_a_mark_that_is_only_proposed_waits_for_it(world):
 
 
 def test_a_mark_that_is_lost_with_its_leader_is_no_mark(world):
-    assert ask(world, PREPARE, more("b"), anchor=b"b") == []
+    assert ask(world, PREPARE, more("b"), primary=b"b") == []
     world.group.follow()
     world.link.take()
     world.group.lead()
@@ -166,11 +166,11 @@ def test_preparing_twice_is_preparing_once(world):
     assert read(world, "b") == item("b", n={"N": "2"})
 
 
-def test_a_decision_does_the_anchors_own_part_once_however_often_it_comes(world):
+def test_a_decision_does_the_primarys_own_part_once_however_often_it_comes(world):
     for _ in range(3):
         answer = decide(world, more("b"), put("d"))
         assert [r.new_size > 0 for r in answer.results] == [True, True]
-    assert world.replica.transactions.decided[T].anchor == b"b"
+    assert world.replica.transactions.decided[T].primary == b"b"
     step(world, FORGET)
     world.written(put("e"))
     assert not world.replica.transactions.decided
@@ -178,7 +178,7 @@ def test_a_decision_does_the_anchors_own_part_once_however_often_it_comes(world)
     assert read(world, "b") == item("b", n={"N": "2"})
 
 
-def test_the_anchor_decides_nothing_that_it_cannot_do(world):
+def test_the_primary_decides_nothing_that_it_cannot_do(world):
     prepare(world, put("c"), transaction=ELSEWHERE_BEGUN)
     for kind in (TRY, DECIDE):
         answer = step(
@@ -228,7 +228,7 @@ def test_late_copies_of_both_steps_undo_no_write_while_the_commitment_is_only_pr
     propose()
     world.write(put("b", n={"N": "9"}))
     propose()
-    ask(world, PREPARE, more("b"), anchor=b"a")
+    ask(world, PREPARE, more("b"), primary=b"a")
     propose()
     ask(world, COMMIT, mark=mark)
     propose()
@@ -301,7 +301,7 @@ def test_the_same_request_under_a_token_is_done_once_and_another_is_refused(worl
 
 
 def test_a_request_whose_first_try_is_under_way_is_told_so(world):
-    members = {"token": TOKEN, "anchor": b"a"}
+    members = {"token": TOKEN, "primary": b"a"}
     step(world, PREPARE, more("b"), digest=DIGEST, **members)
     for kind in (PREPARE, TRY, DECIDE):
         answer = step(world, kind, more("b"), digest=DIGEST, transaction=OTHER, **members)

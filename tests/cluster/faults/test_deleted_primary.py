@@ -47,9 +47,9 @@ def for_all(action, nodes):
         action(name)
 
 
-def decide_without_commit(cluster, anchor, other, key):
+def decide_without_commit(cluster, primary, other, key):
     """Pause the participant between its mark and the decision. False if it had the transaction given up first."""
-    puts = [{"Put": {"TableName": name, "Item": key}} for name in (anchor, other)]
+    puts = [{"Put": {"TableName": name, "Item": key}} for name in (primary, other)]
     probe = {"TableName": other, "Key": key, "ConditionExpression": "attribute_exists(absent)"}
     read(cluster, other, key)
     with ThreadPoolExecutor() as pool:
@@ -63,7 +63,7 @@ def decide_without_commit(cluster, anchor, other, key):
         )
         for_all(cluster.pause, NEAR)
         for_all(cluster.resume, FAR)
-    if read(cluster, anchor, key) is None:
+    if read(cluster, primary, key) is None:
         for_all(cluster.resume, NEAR)
         return False
     return True
@@ -72,14 +72,14 @@ def decide_without_commit(cluster, anchor, other, key):
 @pytest.mark.timeout(240)
 def test_the_other_table_gets_its_part_when_the_nodes_are_back(tmp_path):
     with running_cluster(tmp_path / "data", "--storage-nodes", "6", "--no-restart") as cluster:
-        anchor, other = table_on(cluster, FAR, "older"), table_on(cluster, NEAR, "younger")
+        primary, other = table_on(cluster, FAR, "older"), table_on(cluster, NEAR, "younger")
         keys = ({"pk": {"S": str(number)}} for number in count())
-        key = next(each for each in keys if decide_without_commit(cluster, anchor, other, each))
+        key = next(each for each in keys if decide_without_commit(cluster, primary, other, each))
         for_all(cluster.pause, FAR)
         for_all(cluster.kill, NEAR)  # with the COMMIT in their sockets
         for_all(cluster.restart, NEAR)
         wait_until(
-            lambda: "NotFound" in ask(cluster, "DeleteTable", TableName=anchor).get("error", ""),
+            lambda: "NotFound" in ask(cluster, "DeleteTable", TableName=primary).get("error", ""),
             90,
             "the table is gone while its nodes are away",
             0.5,
