@@ -24,7 +24,7 @@
     regions/       `quorate regions`
     seeding/       `quorate seed`
     recovery/      `quorate recover`: goes on after a majority of a partition's disks is lost
-    local/         a cluster on this machine, which `quorate up` runs
+    up/            a cluster on this machine, which `quorate up` runs
     certificates/  issues certificates for `quorate certs`
 
 To keep start-up fast, only the parser of the given command

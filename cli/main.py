@@ -15,14 +15,14 @@ from typing import TypeAlias
 from cli.base.failures import CommandFailed
 from cli.base.refusals import with_json_failure
 from cli.connecting.connection import NotAdmitted
-from cli.local.cluster_file import (
+from cli.operating.parser import Commands
+from cli.processes import MODULES, run_process
+from cli.up.cluster_file import (
     AlreadyRunning,
     CannotStart,
     ClusterFileError,
 )
-from cli.local.ports import PortTaken
-from cli.operating.parser import Commands
-from cli.processes import MODULES, run_process
+from cli.up.ports import PortTaken
 from runtime.process.key_files import BadKey
 from runtime.settings.flags import FlagParser, typed_only
 

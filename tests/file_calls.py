@@ -78,8 +78,8 @@ EXCEPTIONS = {
     "proto/generate.py": ({WRITE}, _GENERATOR),
     "proto/generate_client.py": ({WRITE}, _GENERATOR),
     # Listings that decide nothing about data.
-    "cli/local/cluster_file.py": ({GLOB}, _WORDING),
-    "cli/local/key_checks.py": ({GLOB}, _WORDING),
+    "cli/up/cluster_file.py": ({GLOB}, _WORDING),
+    "cli/up/key_checks.py": ({GLOB}, _WORDING),
     "quorate/testing/_process.py": (
         {GLOB},
         "the server then reports the folder that it cannot read",

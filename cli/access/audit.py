@@ -23,8 +23,8 @@ import msgspec
 from cli.base.failures import EXIT_INCOMPLETE
 from cli.connecting.connection import AdminTarget, admin_stub, flag_value
 from cli.connecting.flags import find_admin
-from cli.local.cluster_file import ClusterFileError
-from cli.local.local_cluster import AUDIT_FILE
+from cli.up.cluster_file import ClusterFileError
+from cli.up.local_cluster import AUDIT_FILE
 from proto import admin_pb2
 from runtime import system
 from runtime.audit.events import EVENT_BYTES_MAX

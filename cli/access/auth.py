@@ -13,10 +13,10 @@ from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget, flag_value
 from cli.connecting.flags import find_admin
-from cli.local.certificates import close_links
-from cli.local.cluster_file import ClusterFile
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_mode
+from cli.up.certificates import close_links
+from cli.up.cluster_file import ClusterFile
 from proto import admin_pb2
 from runtime.settings import access as access_settings
 from runtime.settings import general as settings

@@ -19,7 +19,7 @@ from cli.connecting.flags import (
     inherit_flags,
     is_deployed,
 )
-from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from cli.up.cluster_file import ClusterFileError, read_cluster_file
 from runtime import durable
 from runtime.process.key_files import (
     BadKey,

@@ -13,9 +13,9 @@ from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
 from cli.connecting.connection import AdminTarget
 from cli.connecting.flags import find_admin
-from cli.local.cluster_file import NoCluster
-from cli.local.held_nodes import held_nodes
 from cli.operating.partitions import Failed
+from cli.up.cluster_file import NoCluster
+from cli.up.held_nodes import held_nodes
 from runtime import system
 from runtime.encryption.needs import Kind
 from runtime.process.access import master_key_of

@@ -11,7 +11,7 @@ import grpc
 
 from cli.connecting.connection import KEY_ADVICE, current_key, find_key
 from cli.connecting.credentials import ca_bundle_of
-from cli.local.cluster_file import read_cluster_file
+from cli.up.cluster_file import read_cluster_file
 from datamodel.signatures.bearer_tokens import new_token
 from proto.dynamodb_pb2 import HelloRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from cli.benchmarking.sizing import ZONES
 from cli.connecting.connection import NotAdmitted
 from cli.connecting.flags import find_admin
-from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from cli.up.cluster_file import ClusterFileError, read_cluster_file
 from runtime.process.key_files import BadKey
 
 _METRICS_BYTES_MAX: Final = 64 << 20

@@ -26,7 +26,7 @@ from cli.benchmarking.workers import ready_workers, target_of
 from cli.benchmarking.workloads import Plan
 from cli.client.choosing import announce_writes, connect
 from cli.client.endpoints import Endpoint
-from cli.local.cluster_file import ClusterFileError
+from cli.up.cluster_file import ClusterFileError
 from runtime.process.key_files import BadKey
 from services.advice.prices import read_prices, shipped_text
 

@@ -27,7 +27,7 @@ from cli.connecting.credentials import (
     region_of,
     variables_of,
 )
-from cli.local.cluster_file import ClusterFile, NoCluster, read_cluster_file
+from cli.up.cluster_file import ClusterFile, NoCluster, read_cluster_file
 from runtime.aws_domains import aws_url
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import KeyPair

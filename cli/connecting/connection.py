@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from cli.local.cluster_file import ClusterFileError, ProcessEntry
+from cli.up.cluster_file import ClusterFileError, ProcessEntry
 from runtime.process.key_files import BadKey
 from runtime.settings import access as access_settings
 from runtime.settings.general import REGION

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from cli.base.messages import announce
 from cli.connecting.connection import AdminTarget, current_key, find_key, flag_value, key_variables
-from cli.local.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
+from cli.up.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
 from runtime.settings.flags import typed_only
 from runtime.settings.tls import CLUSTER_TLS, folder
 

@@ -21,7 +21,7 @@ from prometheus_client import CollectorRegistry
 
 from cli.connecting.connection import admin_stub
 from cli.connecting.flags import find_admin
-from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from cli.up.cluster_file import ClusterFileError, read_cluster_file
 from runtime.inspection.asking import TIMEOUT_S, Inspection
 from runtime.process.all_settings import parser_of
 from runtime.process.channels import LARGE_ANSWERS

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from cli.connecting.flags import add_data_dir
-from cli.local.cluster_file import NoCluster, read_cluster_file
+from cli.up.cluster_file import NoCluster, read_cluster_file
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:8000"
 

@@ -6,7 +6,7 @@ import signal
 import time
 
 from cli.connecting.flags import add_data_dir
-from cli.local.cluster_file import ClusterFileError, running_supervisor
+from cli.up.cluster_file import ClusterFileError, running_supervisor
 from runtime.settings.flags import FlagParser
 
 DOWN_TIMEOUT_S = 60.0

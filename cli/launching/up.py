@@ -8,12 +8,12 @@ from typing import Any
 
 from catalog.regions import have_numbers_of_their_own, is_region_name
 from cli.connecting.flags import add_data_dir
-from cli.local import keys, stretch
-from cli.local.cluster_file import CannotStart
-from cli.local.held_nodes import held_nodes
-from cli.local.key_checks import check_held_encryption, check_master_key_place
-from cli.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
-from cli.local.ports import PORTS_FILE
+from cli.up import keys, stretch
+from cli.up.cluster_file import CannotStart
+from cli.up.held_nodes import held_nodes
+from cli.up.key_checks import check_held_encryption, check_master_key_place
+from cli.up.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
+from cli.up.ports import PORTS_FILE
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.process.key_files import BadKey, root_key_of
 from runtime.process.leveldb_binding import MissingBinding, plyvel
@@ -175,8 +175,8 @@ def _whole_folder(data_dir: Path, region: str) -> Path:
 
 
 def _up(flags: argparse.Namespace) -> int:
-    from cli.local.outputs import logs_go_to_file
-    from cli.local.supervisor import run_cluster
+    from cli.up.outputs import logs_go_to_file
+    from cli.up.supervisor import run_cluster
     from runtime.process.logging_setup import log_to_person  # slow to import
 
     in_file = logs_go_to_file(flags.log_format, flags.verbose, sys.stderr)
@@ -225,7 +225,7 @@ def _up(flags: argparse.Namespace) -> int:
             flags, data_dir, [data_dir / name for name, _ in held_nodes(data_dir)]
         )
     if flags.regions:
-        from cli.local.local_regions import run_regions
+        from cli.up.local_regions import run_regions
 
         return run_regions(
             flags.regions,

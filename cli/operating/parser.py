@@ -18,7 +18,7 @@ from cli.connecting.flags import (
     find_admin,
     is_deployed,
 )
-from cli.local.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
+from cli.up.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
 from runtime.settings.flags import FlagParser, seconds, selecting, whole_number
 
 Commands: TypeAlias = "argparse._SubParsersAction[FlagParser]"
@@ -219,10 +219,10 @@ def add_recover(commands: Commands) -> None:
 
 
 def _recover(flags: argparse.Namespace) -> int:
-    from cli.local.copied import is_copy_of_another
-    from cli.local.stopped_nodes import storage_nodes_of
-    from cli.local.stretch import has_cluster_beside
     from cli.recovery.main import recover  # imports gRPC, which is slow
+    from cli.up.copied import is_copy_of_another
+    from cli.up.stopped_nodes import storage_nodes_of
+    from cli.up.stretch import has_cluster_beside
 
     if flags.yes:
         announce_as_admin(flags)

@@ -16,7 +16,7 @@ from catalog.cluster_backups.wording import some
 from cli.backups.listing import describe_failure, describe_trouble
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
-from cli.local.cluster_file import DEAD, ClusterFile
+from cli.up.cluster_file import DEAD, ClusterFile
 from datamodel.plurals import counted
 from proto import admin_pb2
 from raft.group import GENERATION_SHIFT

@@ -13,10 +13,10 @@ from typing import Final
 from catalog.regions import is_region_name
 from cli.base.consent import add_consent
 from cli.launching.up import add_endpoint_flags, why_not_in_regions
-from cli.local.cluster_file import ClusterFileError
-from cli.local.local_cluster import STRETCH
-from cli.local.stretch import choose_regions
 from cli.seeding.parser import KINDS, add_parameter_flag
+from cli.up.cluster_file import ClusterFileError
+from cli.up.local_cluster import STRETCH
+from cli.up.stretch import choose_regions
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.settings import access as access_settings
 from runtime.settings import audit as audit_settings

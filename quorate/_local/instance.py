@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from catalog.strong_tables.regions import stretch_regions
-from cli.local.stretch import store_regions
+from cli.up.stretch import store_regions
 from quorate._local import data_folder
 from quorate._local.flags import STRETCH_NAME, flags_of
 from quorate._local.memory_grpc import MemoryGrpc

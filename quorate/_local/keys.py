@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 
 from catalog.access_rows import AuthMode
-from cli.local import keys
+from cli.up import keys
 from runtime import durable
 from runtime.process.key_files import (
     announcement,

@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
-from cli.local.cluster_file import CannotStart
-from cli.local.data_folder import open_data_folder
-from cli.local.key_checks import check_held_encryption, check_key_in_memory, check_master_key_place
-from cli.local.local_cluster import reachable_host
-from cli.local.ports import PortTaken
-from cli.local.preflight import check_further_ports, check_ports
 from cli.seeding.errors import SeedError
+from cli.up.cluster_file import CannotStart
+from cli.up.data_folder import open_data_folder
+from cli.up.key_checks import check_held_encryption, check_key_in_memory, check_master_key_place
+from cli.up.local_cluster import reachable_host
+from cli.up.ports import PortTaken
+from cli.up.preflight import check_further_ports, check_ports
 from quorate._local.control.routes import Control
 from quorate._local.database import LocalDatabase
 from quorate._local.flags import NAME, flags_of, parse_flags

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from admin.control.placing.order_names import LEFT
-from cli.local.ports import PortBook
+from cli.up.ports import PortBook
 from tests.chaos.faults import HEALED_S, wait_whole
 from tests.cluster.copysets import wait_for_copysets, zones_of
 from tests.cluster.harness import LocalCluster, data_directory, wait_until

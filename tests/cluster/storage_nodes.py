@@ -15,7 +15,7 @@ from urllib.request import urlopen
 import grpc
 import msgspec
 
-from cli.local.ports import PortBook
+from cli.up.ports import PortBook
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema, encode_key, table_range
 from proto import control_pb2, control_pb2_grpc

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from cli.local.local_cluster import UpOptions, plan_cluster
+from cli.up.local_cluster import UpOptions, plan_cluster
 from runtime.process.all_settings import SETTINGS, parser_of
 from runtime.settings.flags import parse_regions
 from runtime.settings.setting import PROCESSES

@@ -115,7 +115,7 @@ AREAS = (
     ),
     Area(
         "`quorate local` and the fixtures for users",
-        "quorate/testing/ quorate/_local/ quorate/pytest_plugin.py cli/local/ *composition.py "
+        "quorate/testing/ quorate/_local/ quorate/pytest_plugin.py cli/up/ *composition.py "
         "tests/local/testing/repeat.py",
         "programs",
         ("make sample", "make conformance-local"),

@@ -20,7 +20,7 @@ def test_httpcore_is_imported_only_for_a_call():
 
 def test_the_supervisor_imports_neither_grpc_nor_the_metrics_library():
     code = (
-        "import sys, cli.main, cli.local.supervisor\n"
+        "import sys, cli.main, cli.up.supervisor\n"
         "print([m for m in ('grpc', 'prometheus_client', 'google.protobuf', 'plyvel') if m in sys.modules])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

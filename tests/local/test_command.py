@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from cli.local.local_regions import last_uses
+from cli.up.local_regions import last_uses
 from quorate._local.flags import flags_of, parse_flags
 from runtime.process.all_settings import SETTINGS
 from runtime.settings.setting import ADMIN, ROUTER, Setting

@@ -16,8 +16,8 @@ from botocore import xform_name
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from cli.local.ports import PortTaken
-from cli.local.preflight import check_further_ports
+from cli.up.ports import PortTaken
+from cli.up.preflight import check_further_ports
 from datamodel.items.numbers import normalise_number
 from services.dax.wire.cbor import Scanner, decode_all, encode
 from services.dax.wire.methods import MAGIC, METHODS

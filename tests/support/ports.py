@@ -3,7 +3,7 @@
 import atexit
 from pathlib import Path
 
-from cli.local.ports import PortBook
+from cli.up.ports import PortBook
 
 CALLS_KEPT = 16
 """More than any test makes. Older reservations end, since each takes two file descriptors."""

@@ -27,7 +27,7 @@ from cli.diagnosing.bundle.fields import allowed_fields, allowed_findings
 from cli.diagnosing.bundle.status import add_status
 from cli.diagnosing.doctor.running import STATUS_S, examine
 from cli.diagnosing.reaching import reach
-from cli.local.cluster_file import ClusterFileError
+from cli.up.cluster_file import ClusterFileError
 from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime import durable

@@ -15,7 +15,7 @@ from cli.diagnosing.doctor.machine import examine_machine
 from cli.diagnosing.doctor.showing import as_json, as_text
 from cli.diagnosing.doctor.verdicts import Thresholds
 from cli.diagnosing.reaching import machine_platform, reach
-from cli.local.cluster_file import ClusterFileError
+from cli.up.cluster_file import ClusterFileError
 from proto import admin_pb2
 from runtime import system
 from runtime.process.stores import open_store

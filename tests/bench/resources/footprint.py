@@ -4,7 +4,7 @@ Memory of each process while the cluster is empty and after many puts, and the d
 Flags that are not its own are handed on to `quorate up`.
 
 Proportional memory counts what processes share only once: its sum is what a machine or container must have. The
-figures are those that `cli/local/memory.py` and the documents state.
+figures are those that `cli/up/memory.py` and the documents state.
 """
 
 import argparse

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from cli.local.ports import PortBook
+from cli.up.ports import PortBook
 from tests.cluster.harness import ROOT, wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region, quorate, running_regions
 

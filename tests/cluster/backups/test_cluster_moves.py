@@ -11,7 +11,7 @@ import grpc
 import pytest
 from botocore.exceptions import ClientError
 
-from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
+from cli.up.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
 from proto.dynamodb_pb2 import HelloRequest, ScanRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import CHANNEL_OPTIONS, Client, Credentials, bearer_token

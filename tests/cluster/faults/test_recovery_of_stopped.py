@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from catalog.rows import FIRST_USER_GROUP
-from cli.local.copied import PLACE_FILE
 from cli.main import main as command
+from cli.up.copied import PLACE_FILE
 from runtime.process.leveldb_binding import plyvel
 from runtime.process.privacy import IGNORE_FILE
 from storagenode.encryption.inventory import FILES, KEY_KINDS

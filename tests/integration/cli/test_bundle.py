@@ -14,8 +14,8 @@ from admin.control.diagnosis.bundle import GATHERING_S_MAX, gather_parts
 from cli.diagnosing.bundle import running, status
 from cli.diagnosing.bundle.archive import Archive
 from cli.diagnosing.bundle.fields import ALLOWED, allowed_fields
-from cli.local.cluster_file import ClusterFileError
 from cli.main import main
+from cli.up.cluster_file import ClusterFileError
 from proto import admin_pb2
 from runtime import system
 from runtime.inspection.asking import ASKED_MAX, NoAnswer, Process

@@ -11,7 +11,7 @@ def test_down_waits_until_the_supervisor_is_gone(tmp_path, capsys):
         [
             sys.executable,
             "-c",
-            "import signal, sys, pathlib, time\nfrom cli.local.cluster_file import DataDirLock\n"
+            "import signal, sys, pathlib, time\nfrom cli.up.cluster_file import DataDirLock\n"
             "def stop(*_):\n    time.sleep(0.3)\n    sys.exit()\n"
             "signal.signal(signal.SIGTERM, stop)\n"
             "DataDirLock(pathlib.Path(sys.argv[1])).acquire(); print('held', flush=True)\n"

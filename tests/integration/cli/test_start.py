@@ -32,7 +32,7 @@ main()
     [
         ("down", "cli.launching.down", {*SERVING, SETTINGS, "grpc", "asyncio"}),
         ("status", "cli.operating.status", {*SERVING, SETTINGS}),
-        ("up", "cli.local.supervisor", {*SERVING, "grpc"}),
+        ("up", "cli.up.supervisor", {*SERVING, "grpc"}),
         ("seed", "cli.seeding.running", CLIENT),
         (
             "copy",

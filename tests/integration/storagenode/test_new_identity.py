@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.local.copied import settle_identity
 from cli.main import main
+from cli.up.copied import settle_identity
 from storagenode.data_directory import DataDirectory, Identity
 
 NAMES = ("storage-az1-0", "storage-az2-0")

@@ -15,8 +15,8 @@ from cli.client import choosing
 from cli.client.replicator_state import HeldBack, Phase, Progress, State, StateTable, identity_of
 from cli.client.tables import describe
 from cli.copying.switching import journal
-from cli.local.cluster_file import ClusterFile, ProcessEntry
 from cli.main import main
+from cli.up.cluster_file import ClusterFile, ProcessEntry
 from tests.local.applying.templates import PROVISIONED, index, properties, scaling, tags, template
 from tests.local.applying.test_safety import assert_blocked, names
 from tests.unit.cli.seeding.seeds import write

@@ -6,8 +6,8 @@ import os
 import pytest
 
 from cli.client import choosing, endpoints
-from cli.local.cluster_file import ClusterFile, ProcessEntry
 from cli.main import main
+from cli.up.cluster_file import ClusterFile, ProcessEntry
 from quorate.testing import local
 from tests.local.applying.templates import expiry, policy, template, vector_index
 from tests.local.process import running_local

@@ -11,8 +11,8 @@ import pytest
 
 from cli import main as cli
 from cli.launching import down
-from cli.local.cluster_file import AlreadyRunning
-from cli.local.ports import PortTaken
+from cli.up.cluster_file import AlreadyRunning
+from cli.up.ports import PortTaken
 
 
 def _usage_error(capsys, *argv: str) -> str:
@@ -95,7 +95,7 @@ def ran(monkeypatch):
         seen.append(options)
         return 0
 
-    monkeypatch.setattr("cli.local.supervisor.run_cluster", run_cluster)
+    monkeypatch.setattr("cli.up.supervisor.run_cluster", run_cluster)
     monkeypatch.setattr("cli.launching.up.configure_logging", lambda *_: None)
     return seen
 
@@ -149,7 +149,7 @@ def test_up_explains_why_it_cannot(ran, monkeypatch, capsys, error, message):
     def fail(options):
         raise error
 
-    monkeypatch.setattr("cli.local.supervisor.run_cluster", fail)
+    monkeypatch.setattr("cli.up.supervisor.run_cluster", fail)
     assert cli.main(["up"]) == 1
     assert message in capsys.readouterr().err
 

@@ -13,8 +13,8 @@ import pytest
 
 from catalog.cluster_backups.wording import UNREADABLE
 from cli.backups.listing import describe_verified
-from cli.local.local_regions import Regions, region_arguments
 from cli.main import build_parser, main
+from cli.up.local_regions import Regions, region_arguments
 from proto import admin_pb2, admin_pb2_grpc
 
 

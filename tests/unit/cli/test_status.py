@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from cli.connecting.connection import AdminTarget
-from cli.local.cluster_file import DEAD, RUNNING, ClusterFile, ProcessEntry
 from cli.operating.status import fetch_status, render_status, show_status, status_as_dict
+from cli.up.cluster_file import DEAD, RUNNING, ClusterFile, ProcessEntry
 from proto import admin_pb2, admin_pb2_grpc
 from runtime.process import channels
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from cli.certificates.directory import CertificateDirectory
-from cli.local.data_folder import open_data_folder
-from cli.local.held_nodes import held_nodes
 from cli.rewinding.starts import Start, Starts
+from cli.up.data_folder import open_data_folder
+from cli.up.held_nodes import held_nodes
 from quorate._local.data_folder import check_regions
 from runtime import durable, system
 from runtime.process.key_files import (

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli.local.ports import PortBook
+from cli.up.ports import PortBook
 from runtime import system
 from storagenode.data_directory import DataDirectory
 

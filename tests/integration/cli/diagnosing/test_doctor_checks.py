@@ -17,7 +17,7 @@ from cli.diagnosing import parser
 from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine
 from cli.diagnosing.doctor.showing import as_json, as_text
 from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
-from cli.local.cluster_file import ClusterFileError
+from cli.up.cluster_file import ClusterFileError
 from runtime.inspection import asking
 from runtime.inspection.asking import NOT_INSPECTED, SILENT, ClockReading, Process
 from runtime.inspection.checkup.measurements import (

@@ -19,7 +19,7 @@ from catalog.regions import Replication, TableReplica
 from catalog.rows import REGIONS, SettingRow, TableRow, setting_key
 from catalog.stored_rows import parse_row, row_item
 from catalog.tables.table_descriptions import StreamSetting
-from cli.local.local_regions import region_arguments
+from cli.up.local_regions import region_arguments
 from runtime.cluster.table_rules import table_rules
 from tests.unit.admin import harness
 from tests.unit.admin.harness import LABEL, TABLE, Region, global_table, is_settled, run

@@ -11,9 +11,9 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from cli.local.cluster_file import CannotStart
-from cli.local.held_nodes import held_nodes
-from cli.local.local_cluster import default_start, process_environment
+from cli.up.cluster_file import CannotStart
+from cli.up.held_nodes import held_nodes
+from cli.up.local_cluster import default_start, process_environment
 from runtime import durable
 
 PLACE_FILE: Final = "place.json"

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from cli.local.console import shown_path
+from cli.up.console import shown_path
 from runtime import durable
 from runtime.process.key_files import KeyPair, announcement, new_master_key
 from runtime.settings import access as access_settings

@@ -6,8 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from cli.local import ports
-from cli.local.ports import PortBook, PortTaken
+from cli.up import ports
+from cli.up.ports import PortBook, PortTaken
 from tests.support.ports import free_ports
 
 HOST = "127.0.0.1"

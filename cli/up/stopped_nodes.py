@@ -14,14 +14,14 @@ from itertools import chain
 from pathlib import Path
 from typing import IO, Final
 
-from cli.local.certificates import with_own_certificates
-from cli.local.cluster_file import ClusterFileError, DataDirLock, ProcessEntry
-from cli.local.copied import settle_identity
-from cli.local.held_nodes import held_nodes
-from cli.local.keys import MASTER_KEY_FILE
-from cli.local.local_cluster import ROLE_STORAGE, UpOptions, plan_cluster, process_environment
-from cli.local.ports import PortBook
-from cli.local.stretch import stretch_regions
+from cli.up.certificates import with_own_certificates
+from cli.up.cluster_file import ClusterFileError, DataDirLock, ProcessEntry
+from cli.up.copied import settle_identity
+from cli.up.held_nodes import held_nodes
+from cli.up.keys import MASTER_KEY_FILE
+from cli.up.local_cluster import ROLE_STORAGE, UpOptions, plan_cluster, process_environment
+from cli.up.ports import PortBook
+from cli.up.stretch import stretch_regions
 from runtime.settings import access as access_settings
 from runtime.settings.general import KEEP_DAMAGED, RECOVER, RECOVERY_MODE, SURVEY
 from runtime.settings.tls import CLUSTER_TLS

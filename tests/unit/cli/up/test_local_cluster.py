@@ -4,7 +4,7 @@ from argparse import ArgumentTypeError
 from itertools import count
 from pathlib import Path
 
-from cli.local.local_cluster import (
+from cli.up.local_cluster import (
     PASSED_ON,
     UpOptions,
     plan_cluster,
@@ -100,7 +100,7 @@ def test_environment_lets_processes_find_the_packages():
     inherited = {"PYTHONPATH": "/mine"}
     environment = process_environment(inherited.get, coloured=False)
     first, _, rest = environment["PYTHONPATH"].partition(":")
-    assert (Path(first) / "cli" / "local" / "local_cluster.py").exists()
+    assert (Path(first) / "cli" / "up" / "local_cluster.py").exists()
     assert rest == "/mine"
     assert "FORCE_COLOR" not in environment
     assert process_environment(inherited.get, coloured=True)["FORCE_COLOR"] == "1"

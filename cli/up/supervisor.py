@@ -23,8 +23,8 @@ from dataclasses import replace
 from typing import TextIO
 from urllib.parse import urlsplit
 
-from cli.local.certificates import CLUSTER_CERTS, with_own_certificates
-from cli.local.cluster_file import (
+from cli.up.certificates import CLUSTER_CERTS, with_own_certificates
+from cli.up.cluster_file import (
     DEAD,
     RUNNING,
     ClusterFile,
@@ -33,11 +33,11 @@ from cli.local.cluster_file import (
     remove_cluster_file,
     write_cluster_file,
 )
-from cli.local.copied import settle_identity
-from cli.local.data_folder import open_data_folder
-from cli.local.held_nodes import held_nodes, usual_count
-from cli.local.keys import ROOT_KEY_FILE, master_key_warning, own_master_key, stored_announcement
-from cli.local.local_cluster import (
+from cli.up.copied import settle_identity
+from cli.up.data_folder import open_data_folder
+from cli.up.held_nodes import held_nodes, usual_count
+from cli.up.keys import ROOT_KEY_FILE, master_key_warning, own_master_key, stored_announcement
+from cli.up.local_cluster import (
     DEFAULT_STORAGE_NODES,
     ROLE_ADMIN,
     ROLE_ROUTER,
@@ -47,12 +47,12 @@ from cli.local.local_cluster import (
     plan_cluster,
     process_environment,
 )
-from cli.local.log_output import pump_lines
-from cli.local.memory import MemoryWatch, describe_need, explain_kill, needed_mb
-from cli.local.outputs import Outputs
-from cli.local.ports import PortBook
-from cli.local.preflight import check_data_dir, check_further_ports, check_ports
-from cli.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
+from cli.up.log_output import pump_lines
+from cli.up.memory import MemoryWatch, describe_need, explain_kill, needed_mb
+from cli.up.outputs import Outputs
+from cli.up.ports import PortBook
+from cli.up.preflight import check_data_dir, check_further_ports, check_ports
+from cli.up.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
 from runtime.process.lifetime import start_again

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.local.memory import MemoryWatch, explain_kill, needed_mb
+from cli.up.memory import MemoryWatch, explain_kill, needed_mb
 
 MB = 1_000_000
 

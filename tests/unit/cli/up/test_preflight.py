@@ -7,12 +7,12 @@ from collections import namedtuple
 
 import pytest
 
-from cli.local.cluster_file import AlreadyRunning, DataDirLock
-from cli.local.held_nodes import held_nodes, usual_count
-from cli.local.local_cluster import UpOptions
-from cli.local.ports import PortBook, PortTaken, check_free
-from cli.local.preflight import CannotStart, check_data_dir, check_ports
-from cli.local.supervisor import run_cluster
+from cli.up.cluster_file import AlreadyRunning, DataDirLock
+from cli.up.held_nodes import held_nodes, usual_count
+from cli.up.local_cluster import UpOptions
+from cli.up.ports import PortBook, PortTaken, check_free
+from cli.up.preflight import CannotStart, check_data_dir, check_ports
+from cli.up.supervisor import run_cluster
 
 HOST = "127.0.0.1"
 
@@ -39,7 +39,7 @@ def test_a_taken_port_names_the_flag_and_nothing_is_made(taken, tmp_path):
 
 def test_regions_need_ports_that_follow_one_another(monkeypatch):
     looked = []
-    monkeypatch.setattr("cli.local.preflight.check_free", lambda *place: looked.append(place))
+    monkeypatch.setattr("cli.up.preflight.check_free", lambda *place: looked.append(place))
     check_ports(HOST, 8000, 0, 2)
     assert looked == [(HOST, 8000, "--http-port"), (HOST, 8001, "--http-port")]
 

@@ -7,10 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from cli.local.cluster_file import CannotStart
-from cli.local.console import shown_path
-from cli.local.copied import cluster_id_of
-from cli.local.keys import MASTER_KEY_FILE, has_master_key
+from cli.up.cluster_file import CannotStart
+from cli.up.console import shown_path
+from cli.up.copied import cluster_id_of
+from cli.up.keys import MASTER_KEY_FILE, has_master_key
 from runtime.settings.backups import NONE, S3_SCHEME
 from runtime.settings.encryption import ON
 

@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from cli.local import supervisor
-from cli.local.cluster_file import DEAD, RUNNING, read_cluster_file
-from cli.local.local_cluster import UpOptions
-from cli.local.log_output import LINE_BYTES_MAX, Prefixer, pump_lines
-from cli.local.process_log import describe_exit
-from cli.local.supervisor import answers_ok, restart_delay
+from cli.up import supervisor
+from cli.up.cluster_file import DEAD, RUNNING, read_cluster_file
+from cli.up.local_cluster import UpOptions
+from cli.up.log_output import LINE_BYTES_MAX, Prefixer, pump_lines
+from cli.up.process_log import describe_exit
+from cli.up.supervisor import answers_ok, restart_delay
 from runtime.bulkheads.log_queue import LogQueue
 from tests.cluster.harness import is_alive
 
@@ -100,10 +100,10 @@ class Up:
         stand_in.write_text(STAND_IN)
         launcher = folder / "launcher.py"
         launcher.write_text(
-            "import sys\nfrom cli import main as cli\nfrom cli.local import local_cluster, supervisor\n"
+            "import sys\nfrom cli import main as cli\nfrom cli.up import local_cluster, supervisor\n"
             f"local_cluster.default_start = lambda: [sys.executable, {str(stand_in)!r}]\n"
             "supervisor.STOP_S = 1.0\nsupervisor.RESTART_BACKOFF_S = (0.05, 0.1)\n"
-            "from cli.local.memory import MemoryWatch\nfrom pathlib import Path\n"
+            "from cli.up.memory import MemoryWatch\nfrom pathlib import Path\n"
             f"supervisor.MemoryWatch = lambda: MemoryWatch(Path({str(folder / 'machine')!r}))\n"
             f"{prelude}\nsys.exit(cli.main(sys.argv[1:]))\n"
         )

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
 
-from cli.local.cluster_file import ProcessEntry
-from cli.local.keys import ROOT_KEY_FILE
+from cli.up.cluster_file import ProcessEntry
+from cli.up.keys import ROOT_KEY_FILE
 from runtime.process.all_settings import SETTINGS
 from runtime.settings.addresses import format_address
 from runtime.settings.audit import AUDIT, FILE_PREFIX
@@ -85,7 +85,7 @@ class UpOptions:
 
 
 class ReservePort(Protocol):
-    """How the plan gets a port number; `cli.local.ports.PortBook.reserve`."""
+    """How the plan gets a port number; `cli.up.ports.PortBook.reserve`."""
 
     def __call__(self, name: str, host: str, wanted: int = 0, *, shared: bool = False) -> int:
         """A port for the use `name`."""

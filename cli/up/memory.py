@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cli.local.local_cluster import ROLE_ADMIN, ROLE_ROUTER, ROLE_STORAGE
+from cli.up.local_cluster import ROLE_ADMIN, ROLE_ROUTER, ROLE_STORAGE
 
 MEGABYTE: Final = 1_000_000
 NEEDED_MB: Final[Mapping[str, int]] = {ROLE_STORAGE: 100, ROLE_ROUTER: 45, ROLE_ADMIN: 40}

@@ -13,9 +13,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cli.local.cluster_file import ClusterFileError, read_cluster_file
-from cli.local.keys import ROOT_KEY_FILE
-from cli.local.local_cluster import LOOPBACK, UpOptions
+from cli.up.cluster_file import ClusterFileError, read_cluster_file
+from cli.up.keys import ROOT_KEY_FILE
+from cli.up.local_cluster import LOOPBACK, UpOptions
 from runtime import durable
 from runtime.process.all_settings import REGION_TLS
 from runtime.settings.tls import CLUSTER_TLS

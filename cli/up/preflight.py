@@ -8,9 +8,9 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from cli.local.cluster_file import AlreadyRunning, CannotStart, running_supervisor
-from cli.local.held_nodes import held_nodes
-from cli.local.ports import check_free
+from cli.up.cluster_file import AlreadyRunning, CannotStart, running_supervisor
+from cli.up.held_nodes import held_nodes
+from cli.up.ports import check_free
 from runtime.settings.addresses import parse_listen
 from runtime.settings.listeners import (
     DAX_PORTS,

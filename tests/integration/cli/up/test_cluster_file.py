@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from cli.local.cluster_file import (
+from cli.up.cluster_file import (
     RUNNING,
     AlreadyRunning,
     ClusterFile,
@@ -87,7 +87,7 @@ def test_lock_excludes_a_second_supervisor_and_ends_with_its_process(tmp_path):
         [
             sys.executable,
             "-c",
-            "import sys, pathlib; from cli.local.cluster_file import DataDirLock\n"
+            "import sys, pathlib; from cli.up.cluster_file import DataDirLock\n"
             "DataDirLock(pathlib.Path(sys.argv[1])).acquire(); print('held', flush=True); input()",
             str(tmp_path),
         ],

@@ -4,9 +4,9 @@ import re
 from pathlib import Path
 from typing import Final
 
-from cli.local.local_cluster import DEFAULT_STORAGE_NODES, ZONES
-from cli.local.ports import remembered_ports
-from cli.local.stretch import stretch_regions
+from cli.up.local_cluster import DEFAULT_STORAGE_NODES, ZONES
+from cli.up.ports import remembered_ports
+from cli.up.stretch import stretch_regions
 from runtime import system
 
 _NAME: Final = re.compile(r"storage-(.+)-(\d{1,2})")

@@ -3,11 +3,11 @@
 import io
 import logging
 
-from cli.local.console import Console
-from cli.local.local_cluster import UpOptions
-from cli.local.log_output import LogFile
-from cli.local.outputs import Outputs
-from cli.local.process_log import ProcessLog
+from cli.up.console import Console
+from cli.up.local_cluster import UpOptions
+from cli.up.log_output import LogFile
+from cli.up.outputs import Outputs
+from cli.up.process_log import ProcessLog
 from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import LoggedLine
 

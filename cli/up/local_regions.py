@@ -17,27 +17,27 @@ from types import FrameType
 from typing import Final, TextIO
 
 from catalog.stretch import MEMBERS
-from cli.local.certificates import cluster_certificates, has_checked_callers, provide_for_regions
-from cli.local.cluster_file import (
+from cli.up.certificates import cluster_certificates, has_checked_callers, provide_for_regions
+from cli.up.cluster_file import (
     CLUSTER_FILE,
     DataDirLock,
     remove_cluster_file,
     running_supervisor,
 )
-from cli.local.console import shown_path
-from cli.local.data_folder import open_data_folder
-from cli.local.keys import ROOT_KEY_FILE, share_master_key, stored_announcement
-from cli.local.local_cluster import (
+from cli.up.console import shown_path
+from cli.up.data_folder import open_data_folder
+from cli.up.keys import ROOT_KEY_FILE, share_master_key, stored_announcement
+from cli.up.local_cluster import (
     LOOPBACK,
     STRETCH,
     default_start,
     process_environment,
     reachable_host,
 )
-from cli.local.log_output import LOG_FILE
-from cli.local.ports import PortBook, remembered_ports
-from cli.local.preflight import check_data_dir, check_further_ports, check_ports
-from cli.local.stretch import reserve_links, store_regions
+from cli.up.log_output import LOG_FILE
+from cli.up.ports import PortBook, remembered_ports
+from cli.up.preflight import check_data_dir, check_further_ports, check_ports
+from cli.up.stretch import reserve_links, store_regions
 from runtime import durable, system
 from runtime.process.key_files import new_access_key
 from runtime.process.logging_setup import print_whole

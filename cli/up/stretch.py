@@ -14,10 +14,10 @@ from typing import Final
 
 from catalog.regions import is_region_name
 from catalog.stretch import MEMBERS
-from cli.local.certificates import CLUSTER_CERTS
-from cli.local.cluster_file import ClusterFileError
-from cli.local.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage_names
-from cli.local.ports import PortBook, remembered_port
+from cli.up.certificates import CLUSTER_CERTS
+from cli.up.cluster_file import ClusterFileError
+from cli.up.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage_names
+from cli.up.ports import PortBook, remembered_port
 from runtime import durable
 from runtime.settings.addresses import format_address
 from runtime.settings.general import REGION_ENDPOINTS

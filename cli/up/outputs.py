@@ -11,10 +11,10 @@ import asyncio
 from contextlib import suppress
 from typing import TextIO
 
-from cli.local.console import Console, shown_path
-from cli.local.local_cluster import UpOptions
-from cli.local.log_output import LOG_FILE, LineWriter, LogFile, Prefixer
-from cli.local.process_log import ProcessLog
+from cli.up.console import Console, shown_path
+from cli.up.local_cluster import UpOptions
+from cli.up.log_output import LOG_FILE, LineWriter, LogFile, Prefixer
+from cli.up.process_log import ProcessLog
 from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import configure_logging, flush_logs, wants_colour
 

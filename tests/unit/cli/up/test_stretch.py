@@ -2,10 +2,10 @@
 
 import pytest
 
-from cli.local import stretch
-from cli.local.held_nodes import held_nodes
-from cli.local.local_cluster import UpOptions, plan_cluster
 from cli.main import main
+from cli.up import stretch
+from cli.up.held_nodes import held_nodes
+from cli.up.local_cluster import UpOptions, plan_cluster
 from runtime.process.all_settings import parser_of
 
 REGIONS = ("a-1", "b-1", "c-1")

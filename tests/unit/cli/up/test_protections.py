@@ -10,9 +10,9 @@ import pytest
 
 from cli import main as cli
 from cli.certificates.directory import CertificateDirectory
-from cli.local import supervisor
-from cli.local.certificates import cluster_certificates, with_own_certificates
-from cli.local.local_cluster import UpOptions
+from cli.up import supervisor
+from cli.up.certificates import cluster_certificates, with_own_certificates
+from cli.up.local_cluster import UpOptions
 from runtime.process.all_settings import SETTINGS
 from runtime.process.tls.cluster import ClusterTls
 from runtime.settings.protections import check_spelling

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from cli.local import local_regions
-from cli.local.local_regions import Regions
+from cli.up import local_regions
+from cli.up.local_regions import Regions
 
 FAIL = "import sys; sys.exit(1)"
 SERVE = """

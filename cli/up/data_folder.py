@@ -4,14 +4,14 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cli.local.certificates import CLUSTER_CERTS, REGION_CERTS
-from cli.local.cluster_file import CLUSTER_FILE, LOCK_FILE
-from cli.local.copied import PLACE_FILE
-from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
-from cli.local.local_cluster import AUDIT_FILE, STRETCH
-from cli.local.log_output import LOG_FILE
-from cli.local.ports import PORTS_FILE
-from cli.local.stretch import REGIONS_FILE
+from cli.up.certificates import CLUSTER_CERTS, REGION_CERTS
+from cli.up.cluster_file import CLUSTER_FILE, LOCK_FILE
+from cli.up.copied import PLACE_FILE
+from cli.up.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
+from cli.up.local_cluster import AUDIT_FILE, STRETCH
+from cli.up.log_output import LOG_FILE
+from cli.up.ports import PORTS_FILE
+from cli.up.stretch import REGIONS_FILE
 from runtime.process.privacy import private_folder
 from runtime.settings.backups import BACKUPS_FOLDER, BUCKETS_FOLDER
 
