@@ -151,7 +151,7 @@ console: $(GENERATED)
 
 # Metrics, advice, traces, dashboards and alarms on real clusters (15 minutes); after .ci/install-tools
 watching: $(GENERATED)
-	@$(BIN)/pytest -qs --long tests/cluster/watching $(PYTEST_ARGS)
+	@$(BIN)/pytest -qs --long tests/cluster/monitoring $(PYTEST_ARGS)
 	@$(BIN)/python -m tests.bench.resources.cloudwatch_queries
 	@$(BIN)/python -m tests.bench.resources.alarm_delay
 

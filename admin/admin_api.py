@@ -25,6 +25,7 @@ from admin.control.encryption.composition import EncryptionFeature
 from admin.control.erasures.service import ErasureService
 from admin.control.features import AdminContext
 from admin.control.key_conversion.service import KeyConversionService
+from admin.control.monitoring.usage.service import UsageReader
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
 from admin.control.moves.pausing import set_balancing
 from admin.control.nodes import StorageNodes, fetch_statuses
@@ -53,7 +54,6 @@ from admin.control.strong_tables.replacing import replace_region
 from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
-from admin.control.watching.usage.service import UsageReader
 from admin.triggers.composition import TriggersFeature
 from catalog.rows import CATALOG_GROUP
 from datamodel.signatures.verification import SKEW_S_MAX
@@ -71,7 +71,7 @@ from runtime.process.grpc_health import Health
 from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
 
 if TYPE_CHECKING:
-    from admin.control.watching.advice.service import Advisor
+    from admin.control.monitoring.advice.service import Advisor
 
 log = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     status/            the answers to `quorate status` and `quorate top`
     diagnosis/         the answers to `quorate doctor`
     console/           the answers to the console
-    watching/          the cluster's gauges, the size of its history, and the answer to `quorate advise`
+    monitoring/        the cluster's gauges, the size of its history, and the answer to `quorate advise`
 
 The command line is in `cli/`. Read `admin/composition.py` first, then `features.py`, `jobs.py` and
 `reconcilers.py`.

@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from admin.control.watching.advice import service
+from admin.control.monitoring.advice import service
 from services.advice.prices import shipped_text
 from tests.local.advice.scene import EXPECTED, HOT_KEY, running_scene
 

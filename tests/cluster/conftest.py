@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.harness import LocalCluster, running_cluster
 
-WITH_HISTORY = ("access", "backups", "watching")
+WITH_HISTORY = ("access", "backups", "monitoring")
 
 
 @pytest.fixture(scope="module", autouse=True)

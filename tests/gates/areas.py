@@ -102,7 +102,7 @@ AREAS = (
     ),
     Area(
         "metrics, alarms, advice, traces",
-        "*metrics */measuring/ */monitoring/ */watching/ */alarms/ */cloudwatch/ */advice/ */tracing/ "
+        "*metrics */measuring/ */monitoring/ */alarms/ */cloudwatch/ */advice/ */tracing/ "
         "*/usage/ runtime/history/ deploy/grafana/ deploy/prometheus/",
         "cluster programs long",
         ("make watching",),

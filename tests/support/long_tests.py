@@ -19,7 +19,7 @@ LONG_TESTS = {
     "tests/cluster/backups/test_large_job_faults.py::test_both_jobs_end_right": (
         "breaks large jobs for minutes; other tests break small ones"
     ),
-    "tests/cluster/watching/test_advice.py::test_every_command_works_when_pasted": (
+    "tests/cluster/monitoring/test_advice.py::test_every_command_works_when_pasted": (
         "takes two minutes on a real cluster"
     ),
     **{

@@ -10,7 +10,7 @@ from admin.control.cluster_backups.subjects import (
     verified_ms,
     whole_verified_ms,
 )
-from admin.control.watching.limits import Usage, usages
+from admin.control.monitoring.limits import Usage, usages
 from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.strong_tables.troubles import Trouble

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 from tests.chaos.sick_machines import hooked, sick
 from tests.cluster.harness import http_get, running_cluster, wait_until
-from tests.cluster.watching.test_metrics import client
+from tests.cluster.monitoring.test_metrics import client
 
 TABLE = "sessions"
 HOUR_S = 3600

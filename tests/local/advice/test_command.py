@@ -6,7 +6,7 @@ from contextlib import closing
 import grpc
 import pytest
 
-from admin.control.watching.advice import service
+from admin.control.monitoring.advice import service
 from cli.advice import running as advise
 from proto import admin_pb2
 from proto.admin_pb2_grpc import AdminServiceStub

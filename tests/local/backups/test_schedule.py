@@ -13,7 +13,7 @@ from admin.control.cluster_backups.context import Refused as RefusedCommand
 from admin.control.cluster_backups.planning import Planner
 from admin.control.cluster_backups.restore_jobs import RestoreJobs
 from admin.control.diagnosis.catalog_facts import catalog_facts
-from admin.control.watching import limits
+from admin.control.monitoring import limits
 from catalog.backups import descriptions
 from catalog.backups.rows import BackupRow
 from catalog.cluster_backups.rows import ClusterBackupRow

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from admin.control.backups.imports.jobs import ImportJobs
-from admin.control.watching.limits import Usage, usages
+from admin.control.monitoring.limits import Usage, usages
 from proto.admin_pb2 import SetQuotaRequest
 from runtime.cluster.quotas import quotas_in
 from runtime.history.queries import Reader

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from admin.control.watching.usage import service
-from admin.control.watching.usage.keeper import UsageKeeper
-from admin.control.watching.usage.service import UsageReader
+from admin.control.monitoring.usage import service
+from admin.control.monitoring.usage.keeper import UsageKeeper
+from admin.control.monitoring.usage.service import UsageReader
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema
 from proto.admin_pb2 import UsageRequest, UsageResponse

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
-from admin.control.watching.limits import Usage
+from admin.control.monitoring.limits import Usage
 from catalog.strong_tables.troubles import UNREACHABLE
 from cli.diagnosing import parser
 from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine

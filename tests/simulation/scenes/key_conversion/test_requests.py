@@ -5,8 +5,8 @@ from unittest import mock
 
 from admin.control.key_conversion import jobs
 from admin.control.key_conversion.commit import commit_writes
+from admin.control.monitoring.limits import usages
 from admin.control.status.long_work import long_work
-from admin.control.watching.limits import usages
 from catalog.job_kinds import BULK_PUT, Step
 from runtime.cluster.catalog import insert, remove
 from tests.simulation.scenes.key_conversion.stage import OTHER, with_plain_keys

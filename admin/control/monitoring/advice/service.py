@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import grpc
 
+from admin.control.monitoring.advice.key_loads import KeyLoadReader
+from admin.control.monitoring.advice.messages import node_message, table_message
+from admin.control.monitoring.advice.nodes import read_headroom
+from admin.control.monitoring.advice.tables import TableReader
 from admin.control.nodes import StorageNodes, fetch_statuses
-from admin.control.watching.advice.key_loads import KeyLoadReader
-from admin.control.watching.advice.messages import node_message, table_message
-from admin.control.watching.advice.nodes import read_headroom
-from admin.control.watching.advice.tables import TableReader
 from catalog.rows import NodeRow
 from catalog.strong_tables.regions import stretch_regions
 from catalog.tables.system_tables import users_tables

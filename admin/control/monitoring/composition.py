@@ -1,10 +1,10 @@
 """Assembles the parts of an admin that maintain the cluster's history."""
 
 from admin.control.features import AdminContext, Feature
+from admin.control.monitoring.gauges import Gauges
+from admin.control.monitoring.history_size import HistorySize
+from admin.control.monitoring.limits import LimitWatch
 from admin.control.quotas.sizes import QuotaSizes
-from admin.control.watching.gauges import Gauges
-from admin.control.watching.history_size import HistorySize
-from admin.control.watching.limits import LimitWatch
 
 
 class WatchingFeature(Feature):

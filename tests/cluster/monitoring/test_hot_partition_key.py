@@ -63,7 +63,7 @@ async def test_the_heat_map_and_advice_name_it_now_and_hours_later(monkeypatch):
         # Only one stored minute, a sixth of which had load, may name the key from here on.
         monkeypatch.setattr("services.advice.hot_keys.LOAD_MIN", 0.1)
         monkeypatch.setattr("services.advice.hot_keys.LASTING_S", 60)
-        monkeypatch.setattr("admin.control.watching.advice.key_loads.LOAD_MIN", float("inf"))
+        monkeypatch.setattr("admin.control.monitoring.advice.key_loads.LOAD_MIN", float("inf"))
         monkeypatch.setattr("admin.control.console.heat.RATE_MIN", float("inf"))
         await database.advance(7_200)
         request = {"table": "items", "minutes": 360}

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from admin.control.monitoring.usage.keeper import UsageKeeper
 from admin.control.node_reports import RATE_MIN, Report
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.sizes import fetch_strong_sizes
 from admin.control.tables.backfills import Backfill, fetch_backfills
-from admin.control.watching.usage.keeper import UsageKeeper
 from catalog.insight_rows import InsightRow
 from catalog.quotas import rows as quota_rows
 from catalog.tables.system_tables import users_tables

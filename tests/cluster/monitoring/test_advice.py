@@ -1,6 +1,6 @@
 """Pastes every advised command into a shell, and asks for advice on 500 tables. It takes minutes.
 
-`pytest tests/cluster/watching/test_advice.py -s` also prints how long the large answers took.
+`pytest tests/cluster/monitoring/test_advice.py -s` also prints how long the large answers took.
 `ADVICE_BUSY_TABLES` says how many of the 500 tables have traffic in every minute of 15 days (20).
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from admin.control.watching.advice.service import PAGE_SUBJECTS_MAX
+from admin.control.monitoring.advice.service import PAGE_SUBJECTS_MAX
 from services.metrics.series import CONSUMED_READS, CONSUMED_WRITES, DAY_S, of_table
 from tests.cluster.harness import ROOT
 from tests.local.advice.past import running_past
