@@ -3,6 +3,7 @@
 - `process/`: start-up, logs, metrics, gRPC channels, TLS; `settings/`: flags and variables
 - `cluster/`: the client that finds a partition's leader, and the catalog in memory
 - `access/`: authentication and stored identities; `audit/`: the audit trail
+- `http/`: calls to servers outside the cluster
 - `objects/`: object stores; `archive/`: the format of archives in them
 - `history/`: the table of metrics; `tracing/`: OpenTelemetry spans
 - `inspection/`: how every process is asked about itself

@@ -11,10 +11,10 @@ import msgspec
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from runtime.bulkheads.threads import MOUNTED_FILES
+from runtime.http.aws_client import ERROR_BYTES_MAX, AwsCall, AwsClient, error_code, json_call
+from runtime.http.client import BadAnswer, HttpRequest, HttpResponse
 from runtime.objects.credentials import parse_profile
 from runtime.objects.s3_service import S3Key
-from runtime.process.aws_client import ERROR_BYTES_MAX, AwsCall, AwsClient, error_code, json_call
-from runtime.process.http_client import BadAnswer, HttpRequest, HttpResponse
 from services.triggers.requests import PAYLOAD_BYTES_MAX
 
 TIMEOUT_S: Final = 10.0

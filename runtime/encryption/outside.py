@@ -18,11 +18,11 @@ from datamodel.signatures.signing import AccessKey
 from runtime.access.secret_cipher import KEY_SIZE
 from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.encryption.key_service import DENIED, Context, KeyRefused, KeyServiceAway
+from runtime.http.aws_client import AwsCall, AwsClient, json_call
+from runtime.http.client import BadAnswer, HttpClient, HttpRequest, HttpResponse
 from runtime.objects.credentials import decode_text, plain_value
 from runtime.objects.s3_service import key_of_profile
 from runtime.objects.store import StoreRefused
-from runtime.process.aws_client import AwsCall, AwsClient, json_call
-from runtime.process.http_client import BadAnswer, HttpClient, HttpRequest, HttpResponse
 from runtime.trust import https_context
 
 TIMEOUT_S: Final = 3.0

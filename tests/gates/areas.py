@@ -122,8 +122,8 @@ AREAS = (
     ),
     Area(
         "deployments, and how processes start and stop",
-        "deploy/ .dockerignore */main.py runtime/process/ runtime/settings/ cli/launching/ storagenode/launch.py "
-        "docs/examples/containers/ tests/containers/ tests/kubernetes/",
+        "deploy/ .dockerignore */main.py runtime/process/ runtime/http/ runtime/settings/ cli/launching/ "
+        "storagenode/launch.py docs/examples/containers/ tests/containers/ tests/kubernetes/",
         "deploy cluster",
         ("make containers", "make examples", _KUBERNETES("")),
     ),

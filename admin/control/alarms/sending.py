@@ -17,10 +17,8 @@ import msgspec
 from admin.control.alarms.context import ActionFailed
 from catalog.alarms.rows import ActionRow
 from runtime.bulkheads.threads import MOUNTED_FILES
-from runtime.objects.s3_service import key_of_profile
-from runtime.objects.store import StoreRefused
-from runtime.process.aws_client import AwsClient, error_code, sns_publish
-from runtime.process.http_client import (
+from runtime.http.aws_client import AwsClient, error_code, sns_publish
+from runtime.http.client import (
     AnswerTooLarge,
     HttpClient,
     HttpRequest,
@@ -28,6 +26,8 @@ from runtime.process.http_client import (
     HungUp,
     NotHttp,
 )
+from runtime.objects.s3_service import key_of_profile
+from runtime.objects.store import StoreRefused
 from runtime.settings.alarm_topics import Receiver
 from runtime.trust import https_context
 from services.alarms import attempts

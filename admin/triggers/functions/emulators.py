@@ -7,7 +7,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from admin.triggers.context import TriggerContext, TriggerError, cancel
-from runtime.process.http_client import HttpClient, HttpRequest, HttpResponse
+from runtime.http.client import HttpClient, HttpRequest, HttpResponse
 
 LONGEST_CALL_S: Final = 910.0
 """Lambda's highest `Timeout`, and ten seconds for the start and the answer."""

@@ -12,8 +12,8 @@ from admin.triggers.delivery.errors import RequestTooLarge
 from admin.triggers.functions.emulators import LONGEST_CALL_S, Emulators
 from admin.triggers.functions.results import Result, error_in, failure, timed_out, too_large
 from catalog.triggers.rows import FunctionRow
-from runtime.process.aws_client import AwsCall
-from runtime.process.http_client import (
+from runtime.http.aws_client import AwsCall
+from runtime.http.client import (
     AnswerTooLarge,
     BadAnswer,
     ConnectTimeout,

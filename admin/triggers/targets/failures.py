@@ -12,8 +12,8 @@ from admin.triggers.delivery.target import Batch, Outcome
 from admin.triggers.targets.kafka import Producer
 from catalog.triggers.rows import LATEST, MappingRow, Members
 from datamodel.formatting import iso_time, iso_time_ms
+from runtime.http.aws_client import sns_publish
 from runtime.objects.store import Bucket, StoreError
-from runtime.process.aws_client import sns_publish
 from runtime.triggers.store import GivenUp
 from services.triggers.functions import Account
 from services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from runtime.bulkheads.threads import MOUNTED_FILES
-from runtime.process.http_client import AnswerTooLarge, BadAnswer, HttpClient, HttpRequest
+from runtime.http.client import AnswerTooLarge, BadAnswer, HttpClient, HttpRequest
 from runtime.settings.oidc_issuers import KeySource
 from runtime.trust import https_context
 

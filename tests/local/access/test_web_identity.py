@@ -20,7 +20,7 @@ from router.services.sts.discovery import DOCUMENT_BYTES_MAX, FetchFailed, fetch
 from router.services.sts.errors import IssuerUnreachable
 from router.services.sts.issuer_keys import FRESH_S, STALE_S_MAX, WAITING_MAX, IssuerKeys
 from router.services.sts.web_tokens import WebToken
-from runtime.process.http_pool import PooledHttpClient
+from runtime.http.pool import PooledHttpClient
 from runtime.settings.oidc_issuers import KeySource, issuers_flag
 from tests.support.enforcing import Server, running_with_root_key
 from tests.support.servers.oidc_issuer import DISCOVERY, KEYS, SUBJECT, Issuer, running_issuer

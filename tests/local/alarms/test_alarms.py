@@ -7,7 +7,7 @@ import pytest
 
 from catalog.alarms.rows import ActionRow, AlarmRow, HistoryRow
 from datamodel.api.operations import SCALING_PREFIX
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from services.alarms.attempts import PAUSES_S
 from tests.local.alarms.receivers import receiving
 from tests.local.cloudwatch.test_permissions import checking

@@ -22,7 +22,7 @@ from admin.control.alarms.context import ActionFailed
 from admin.control.alarms.sending import notify
 from catalog.alarms.rows import ActionRow, State
 from runtime.bulkheads.threads import MOUNTED_FILES
-from runtime.process.http_pool import PooledHttpClient
+from runtime.http.pool import PooledHttpClient
 from runtime.settings.alarm_topics import Receiver, parse_topics, topics_flag
 from tests.local.alarms.receivers import TAKEN, receiving
 from tests.local.database import on_loop

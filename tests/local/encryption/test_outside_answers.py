@@ -7,8 +7,8 @@ import pytest
 
 from runtime.encryption.key_service import KeyRefused, KeyServiceAway
 from runtime.encryption.outside import AwsKms, JsonClient, VaultTransit
-from runtime.process.http_client import HttpResponse
-from runtime.process.http_pool import PooledHttpClient
+from runtime.http.client import HttpResponse
+from runtime.http.pool import PooledHttpClient
 from runtime.process.key_files import KeyPair
 from tests.local.database import on_loop
 from tests.simulation.clusters.fake_http import FakeHttpClient, FakeServer, Step

@@ -7,7 +7,7 @@ import asyncio
 from collections import deque
 from dataclasses import dataclass, field, replace
 
-from runtime.process.http_client import AnswerTooLarge, HttpRequest, HttpResponse, HungUp
+from runtime.http.client import AnswerTooLarge, HttpRequest, HttpResponse, HungUp
 
 
 @dataclass(frozen=True)

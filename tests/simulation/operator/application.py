@@ -6,7 +6,7 @@ from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
 from itertools import count
 
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.fake_http import FakeServer, Step
 from tests.simulation.clusters.processes import REGION

@@ -8,7 +8,7 @@ import pytest
 from catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from datamodel.items.key_encoding import encode_key
 from runtime.cluster.catalog import insert
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from storagenode.engines.engine import DATA
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call, contents

@@ -6,7 +6,7 @@ Each item is a counter, so its changes are numbered from 1.
 import json
 from base64 import b64decode
 
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.fake_http import FakeServer, Step
 

@@ -19,7 +19,7 @@ from catalog.tables.system_tables import TRIGGERS_TABLE
 from catalog.triggers.rows import Code, DestinationRow, FunctionRow, MappingRow, MappingSettings
 from datamodel.items.key_encoding import encode_key
 from runtime.cluster.catalog import insert, update
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from storagenode.groups import restarts
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.cluster import Cluster, Site

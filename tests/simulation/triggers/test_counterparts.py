@@ -10,7 +10,7 @@ from admin.triggers.context import all_triggers
 from admin.triggers.targets import destinations
 from catalog.triggers.rows import Code, DestinationRow, FunctionRow
 from runtime.cluster.catalog import insert, remove, update
-from runtime.process.http_client import ConnectTimeout, HttpResponse
+from runtime.http.client import ConnectTimeout, HttpResponse
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.fake_http import HANG_UP, Step
 from tests.simulation.triggers.scenes import TABLE, Target, staged_scene

@@ -7,8 +7,9 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from runtime.process import http_connection, http_pool
-from runtime.process.http_client import (
+from runtime.http import connection as http_connection
+from runtime.http import pool as http_pool
+from runtime.http.client import (
     AnswerTooLarge,
     ConnectTimeout,
     HttpRequest,
@@ -16,7 +17,7 @@ from runtime.process.http_client import (
     HungUp,
     NotHttp,
 )
-from runtime.process.http_pool import PooledHttpClient
+from runtime.http.pool import PooledHttpClient
 from tests.local.database import on_loop
 from tests.simulation.clusters.fake_http import HANG_UP, NEVER, FakeHttpClient, FakeServer, Step
 

@@ -16,7 +16,7 @@ from admin.control.alarms.context import ActionFailed
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint
 from router.services.sts.discovery import FetchFailed, fetch_keys
-from runtime.process.http_pool import PooledHttpClient
+from runtime.http.pool import PooledHttpClient
 from runtime.process.key_files import KeyPair
 from runtime.process.region_tls import RegionTls
 from runtime.process.tls.cluster import ClusterTls

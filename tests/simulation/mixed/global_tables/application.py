@@ -6,7 +6,7 @@ from string import ascii_lowercase
 
 from datamodel.api import lambda_routes
 from datamodel.items.items import decode_item
-from runtime.process.http_client import HttpResponse
+from runtime.http.client import HttpResponse
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.fake_http import FakeServer, Step

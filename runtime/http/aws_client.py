@@ -14,7 +14,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import msgspec
 
 from datamodel.signatures.signing import AccessKey, sign_post
-from runtime.process.http_client import HttpClient, HttpRequest, HttpResponse
+from runtime.http.client import HttpClient, HttpRequest, HttpResponse
 
 ERROR_BYTES_MAX: Final = 4096
 """How much of a refusal's body is searched. Services name the error first, and a hostile body may be large."""

@@ -1,4 +1,4 @@
-"""The interface for outbound HTTP calls. A process gets it as `Platform.http`; `http_pool.py` implements it.
+"""The interface for outbound HTTP calls. A process gets it as `Platform.http`; `pool.py` implements it.
 
 A call has one deadline and a limit on the size of its answer. It follows no redirect, uses no proxy and is never
 repeated, so it reaches the address in its URL and no other.

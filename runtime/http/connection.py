@@ -1,4 +1,4 @@
-"""One connection of `http_pool.PooledHttpClient`: httpcore's HTTP/1.1 on an asyncio transport.
+"""One connection of `pool.PooledHttpClient`: httpcore's HTTP/1.1 on an asyncio transport.
 
 The transport is asyncio's rather than anyio's, which httpcore would choose. So a failure keeps its own `OSError`,
 every byte of an answer counts towards the limit, and closing never waits for the server.
@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import httpcore
 
 from runtime.bulkheads.resolver import OUTSIDE_NAMES
-from runtime.process.http_client import (
+from runtime.http.client import (
     AnswerTooLarge,
     BadAnswer,
     HttpRequest,

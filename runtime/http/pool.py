@@ -5,11 +5,11 @@ import ssl
 from typing import TYPE_CHECKING, Final
 
 from runtime.bulkheads.threads import MOUNTED_FILES
-from runtime.process.http_client import ConnectTimeout, HttpRequest, HttpResponse
+from runtime.http.client import ConnectTimeout, HttpRequest, HttpResponse
 from runtime.trust import https_context
 
 if TYPE_CHECKING:
-    from runtime.process.http_connection import Connection
+    from runtime.http.connection import Connection
 
 CALLS_MAX: Final = 128
 """Calls under way at a time. Another one waits, within its deadline."""
@@ -55,7 +55,7 @@ class PooledHttpClient:
         self._idle.clear()
 
     async def _connection_for(self, request: HttpRequest) -> "Connection":
-        from runtime.process.http_connection import Connection, Peer  # httpcore is slow to import
+        from runtime.http.connection import Connection, Peer  # httpcore is slow to import
 
         scheme, host, port = request.address()
         peer = Peer(host, port, await self._tls_for(request) if scheme == "https" else None)
