@@ -23,6 +23,7 @@
     diagnosing/    `quorate doctor`
     regions/       `quorate regions`
     seeding/       `quorate seed`
+    templates/     reads CloudFormation and its relatives, for `quorate seed` and `apply`
     recovery/      `quorate recover`: goes on after a majority of a partition's disks is lost
     up/            a cluster on this machine, which `quorate up` runs
     certificates/  issues certificates for `quorate certs`

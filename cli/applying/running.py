@@ -29,11 +29,11 @@ from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members
 from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
 from cli.client.tables import has_items
-from cli.seeding.errors import SeedError
 from cli.seeding.reading import check_parameters, read_seed
 from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX, check_target
-from cli.seeding.seed import Note
-from cli.seeding.templates.inputs import Inputs, parameters_of
+from cli.templates.contents import Note
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs, parameters_of
 from runtime.settings.general import ACCOUNT_ID
 
 EXIT_DRIFT: Final = 3

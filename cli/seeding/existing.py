@@ -7,8 +7,8 @@ from typing import Any, Final
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.seeding.protection import Protection
-from cli.seeding.seed import Step
-from cli.seeding.templates.tables import MANAGED_KEY
+from cli.templates.contents import Step
+from cli.templates.tables import MANAGED_KEY
 
 BATCH_KEYS: Final = 100
 """The most that BatchGetItem takes."""

@@ -11,9 +11,10 @@ import msgspec
 
 from cli.base.failures import CommandFailed
 from cli.client.exports import DataFile, Summary, chain_of, changes_of_lines
-from cli.seeding.errors import SeedError
-from cli.seeding.files import Files, parse
-from cli.seeding.seed import Contents, Items, Note, Step, write_of
+from cli.seeding.seed import write_of
+from cli.templates.contents import Contents, Items, Note, Step
+from cli.templates.errors import SeedError
+from cli.templates.files import Files, parse
 from datamodel.errors import DynamoDBError
 from datamodel.files.export_layout import SUMMARY
 from datamodel.files.reading import ObjectReader

@@ -7,8 +7,8 @@ import base64
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TypeAlias
 
-from cli.seeding.errors import SeedError
-from cli.seeding.values import ExactFloat, kind_of
+from cli.templates.errors import SeedError
+from cli.templates.values import ExactFloat, kind_of
 from datamodel.errors import DynamoDBError
 from datamodel.items.attribute_values import TYPES, normalise_value
 from datamodel.items.items import normalise_item

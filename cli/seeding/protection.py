@@ -7,12 +7,13 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource, Seed, Table
-from cli.seeding.templates import tables
-from cli.seeding.templates.inputs import Inputs, is_emptied
-from cli.seeding.templates.properties import oddities
-from cli.seeding.templates.stacks import is_created
+from cli.seeding.seed import Seed
+from cli.templates import tables
+from cli.templates.contents import Resource, Table
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs, is_emptied
+from cli.templates.properties import oddities
+from cli.templates.stacks import is_created
 
 _Members = dict[str, Any]
 _RECOVERY: Final = {"PointInTimeRecoveryEnabled": bool, "RecoveryPeriodInDays": int}

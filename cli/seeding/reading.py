@@ -7,8 +7,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.seeding import workbench
-from cli.seeding.errors import SeedError
-from cli.seeding.files import (
+from cli.seeding.seed import Seed
+from cli.seeding.shapes import BY_FILE, UnknownKind, is_request, read_shapes
+from cli.templates import serverless, stacks
+from cli.templates.contents import Contents, Items, Note
+from cli.templates.errors import SeedError
+from cli.templates.files import (
     JSON_SUFFIXES,
     Document,
     Files,
@@ -16,11 +20,8 @@ from cli.seeding.files import (
     parse,
     split_name,
 )
-from cli.seeding.seed import Contents, Items, Note, Seed
-from cli.seeding.shapes import BY_FILE, UnknownKind, is_request, read_shapes
-from cli.seeding.templates import serverless, stacks
-from cli.seeding.templates.inputs import Inputs
-from cli.seeding.values import Value, kind_of
+from cli.templates.inputs import Inputs
+from cli.templates.values import Value, kind_of
 from datamodel.files.export_layout import ROOT, SUMMARY
 
 FAILURES_SHOWN_MAX: Final = 5

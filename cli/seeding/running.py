@@ -22,12 +22,13 @@ from cli.client.moves import confirm_write
 from cli.client.tables import await_table, describe, has_items, time_to_live
 from cli.client.writing import Writer, delete_request, put_request
 from cli.connecting.credentials import region_of
-from cli.seeding.errors import SeedError
 from cli.seeding.existing import has_recovery, lacking, overwriting
 from cli.seeding.protection import Protection, protection_of
 from cli.seeding.reading import read_seed
-from cli.seeding.seed import Seed, Step, lacks_key, step_of
-from cli.seeding.templates.inputs import Inputs, parameters_of
+from cli.seeding.seed import Seed, lacks_key, step_of
+from cli.templates.contents import Step
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs, parameters_of
 from datamodel.plurals import counted
 from runtime.settings.general import ACCOUNT_ID, REGION
 

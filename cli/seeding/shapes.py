@@ -6,11 +6,12 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from cli.seeding.errors import SeedError
-from cli.seeding.files import Document
 from cli.seeding.items import FoundItem, is_typed, typed_items
-from cli.seeding.seed import Contents, Items, Table, step_of, write_of
-from cli.seeding.values import kind_of
+from cli.seeding.seed import step_of, write_of
+from cli.templates.contents import Contents, Items, Table
+from cli.templates.errors import SeedError
+from cli.templates.files import Document
+from cli.templates.values import kind_of
 from datamodel.api.requests.tables import CreateTableInput
 
 _REPORTS: Final = ("ReturnValues", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics")

@@ -2,10 +2,11 @@
 
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
 from cli.seeding.items import typed_items
-from cli.seeding.seed import Contents, Items, Table, write_of
-from cli.seeding.values import Value
+from cli.seeding.seed import write_of
+from cli.templates.contents import Contents, Items, Table
+from cli.templates.errors import SeedError
+from cli.templates.values import Value
 
 _PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}
 _THROUGHPUT: Final = {"ReadCapacityUnits": int, "WriteCapacityUnits": int}

@@ -13,8 +13,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
 from cli.seeding.seed import Seed
+from cli.templates.errors import SeedError
 from datamodel.errors import ResourceNotFoundError, ServiceUnavailableError, error_body
 from quorate._local import data_folder, keys
 from quorate._local.instance import Instance, Threads

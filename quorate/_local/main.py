@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
-from cli.seeding.errors import SeedError
+from cli.templates.errors import SeedError
 from cli.up.cluster_file import CannotStart
 from cli.up.data_folder import open_data_folder
 from cli.up.key_checks import check_held_encryption, check_key_in_memory, check_master_key_place

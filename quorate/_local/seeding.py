@@ -13,8 +13,9 @@ from typing import Any, Final
 
 from msgspec import Raw, json
 
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Seed, Step
+from cli.seeding.seed import Seed
+from cli.templates.contents import Step
+from cli.templates.errors import SeedError
 from datamodel.errors import ProvisionedThroughputExceededError, ThrottlingError
 from quorate._local.instance import Instance
 from router.context import RequestContext
@@ -37,7 +38,7 @@ def seed_of(flags: argparse.Namespace) -> Seed:
     """Read the files that the flags name, and log their warnings. Raises `SeedError`."""
     # A start without a seed is faster without these.
     from cli.seeding.reading import read_seed
-    from cli.seeding.templates.inputs import Inputs, parameters_of
+    from cli.templates.inputs import Inputs, parameters_of
 
     parameters = parameters_of(flags.seed_parameter, lambda text: log.warning("seed: %s", text))
     inputs = Inputs(flags.regions[0], flags.account_id, parameters, "--seed-parameter", os.environ)

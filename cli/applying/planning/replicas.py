@@ -10,7 +10,7 @@ from cli.applying.wanted import (
     throughput_parts,
 )
 from cli.client.definitions import Members
-from cli.seeding.templates.tables import MANAGED_KEY
+from cli.templates.tables import MANAGED_KEY
 
 
 def replicas_of(table: Members) -> dict[str, Members]:

@@ -10,7 +10,7 @@ from cli.applying.rules import listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, throughput_parts
 from cli.client.definitions import Members, stream_of
-from cli.seeding.templates.tables import MANAGED_KEY, encryption
+from cli.templates.tables import MANAGED_KEY, encryption
 
 _T = TypeVar("_T")
 _OWN_TAGS: Final = "quorate:"

@@ -12,7 +12,7 @@ from cli.applying.record import Record, record_for
 from cli.applying.settings import Setting
 from cli.applying.wanted import Origin, Wanted, global_indexes
 from cli.client.definitions import Members
-from cli.seeding.templates.inputs import is_emptied
+from cli.templates.inputs import is_emptied
 
 
 def check_slips(plan: Plan, wanted: Wanted, record: Record | None, options: Options) -> None:

@@ -13,7 +13,7 @@ from cli.applying.rules import check_request, listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Wanted
 from cli.client.definitions import Members, keys_of
-from cli.seeding.templates.tables import encryption
+from cli.templates.tables import encryption
 from datamodel.errors import DynamoDBError
 
 

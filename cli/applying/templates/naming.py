@@ -8,9 +8,10 @@ A table that was applied keeps its name, whichever stacks come or go beside it.
 from collections.abc import Callable, Collection
 
 from cli.applying.record import Record
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource, Seed
-from cli.seeding.templates.inputs import Inputs
+from cli.seeding.seed import Seed
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
 
 
 def name_tables(

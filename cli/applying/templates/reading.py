@@ -13,12 +13,13 @@ from cli.applying.templates.naming import name_tables
 from cli.applying.templates.scaling import read_targets
 from cli.applying.templates.tables import TableReader, checking, reading, stack_name
 from cli.applying.wanted import LeftOut, Origin, Scaling, Templates
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource, Seed
-from cli.seeding.templates.inputs import Inputs
-from cli.seeding.templates.properties import oddities
-from cli.seeding.templates.stacks import is_created
-from cli.seeding.templates.tables import CDK_REPLICA
+from cli.seeding.seed import Seed
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
+from cli.templates.properties import oddities
+from cli.templates.stacks import is_created
+from cli.templates.tables import CDK_REPLICA
 
 
 def read_templates(

@@ -12,11 +12,11 @@ from typing import Any, Final
 from catalog.scaling.targets import NAMESPACE, Place, Side, metric_of, place_of
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_policy, scheduled_action
 from cli.client.definitions import Members
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource
-from cli.seeding.templates.properties import SCALABLE_TARGET, SCALING_POLICY
-from cli.seeding.templates.stacks import is_created
-from cli.seeding.values import Value
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.properties import SCALABLE_TARGET, SCALING_POLICY
+from cli.templates.stacks import is_created
+from cli.templates.values import Value
 from datamodel.errors import DynamoDBError
 from services.scaling import policies, registration, requests, scheduled_actions
 

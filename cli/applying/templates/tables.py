@@ -26,11 +26,11 @@ from cli.applying.wanted import (
     throughput_parts,
 )
 from cli.client.definitions import Members
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource
-from cli.seeding.templates import tables
-from cli.seeding.templates.inputs import Inputs
-from cli.seeding.values import Value, text_of
+from cli.templates import tables
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
+from cli.templates.values import Value, text_of
 from datamodel.api.requests.tables import Tag
 from datamodel.errors import DynamoDBError
 from services.triggers.destinations import parse_address

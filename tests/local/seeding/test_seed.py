@@ -7,7 +7,7 @@ from contextlib import closing
 import boto3
 import pytest
 
-from cli.seeding.errors import SeedError
+from cli.templates.errors import SeedError
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, STREAM, Refused, on_loop, started
 from tests.local.process import running_local

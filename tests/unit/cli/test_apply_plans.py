@@ -10,9 +10,9 @@ from cli.applying.record import UnknownRecord, read_record, record_for, record_t
 from cli.applying.settings import Setting
 from cli.applying.templates.reading import read_templates
 from cli.applying.wanted import Mention
-from cli.seeding.errors import SeedError
 from cli.seeding.reading import read_seed
-from cli.seeding.templates.inputs import Inputs
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
 from tests.local.applying.templates import PROVISIONED, expiry, index, scaling, tags, template
 from tests.unit.cli.seeding.seeds import write
 

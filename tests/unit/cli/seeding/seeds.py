@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 
 from cli.seeding.reading import read_seed
-from cli.seeding.templates.inputs import Inputs
+from cli.templates.inputs import Inputs
 
 SAMPLES = Path(__file__).parent / "samples"
 KEYS = {

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from cli.seeding.errors import SeedError
+from cli.templates.errors import SeedError
 from tests.unit.cli.seeding.seeds import (
     KEYS,
     SAMPLES,

@@ -10,9 +10,9 @@ from cli.applying.planning.slips import steps_to_confirm
 from cli.applying.planning.tables import plan_table
 from cli.applying.record import record_for
 from cli.applying.templates.reading import read_templates
-from cli.seeding.errors import SeedError
 from cli.seeding.reading import read_seed
-from cli.seeding.templates.inputs import Inputs
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
 
 SLIPS = Path(__file__).parent / "slips"
 PARAMETERS = {

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from cli.seeding.errors import SeedError
-from cli.seeding.templates import inputs
+from cli.templates import inputs
+from cli.templates.errors import SeedError
 from tests.unit.cli.seeding.seeds import KEYS, SAMPLES, items, read, table, tables, write
 
 SIMPLE = "Type: AWS::Serverless::SimpleTable"

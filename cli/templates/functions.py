@@ -5,8 +5,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, Final
 
-from cli.seeding.templates.inputs import Inputs, joined
-from cli.seeding.values import Unquoted, Unusable, boolean_of, is_near, kind_of, text_of
+from cli.templates.inputs import Inputs, joined
+from cli.templates.values import Unquoted, Unusable, boolean_of, is_near, kind_of, text_of
 
 _PLACEHOLDER: Final = re.compile(r"\$\{([^{}]*)\}")
 _DYNAMIC_REFERENCE: Final = re.compile(r"\{\{(resolve:[^{}]*)\}\}")

@@ -7,12 +7,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource
-from cli.seeding.templates.inputs import joined
-from cli.seeding.templates.properties import stray_parts
-from cli.seeding.templates.stacks import SECTIONS, Deployment, Stack
-from cli.seeding.values import Unusable, Value, kind_of, text_of
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.inputs import joined
+from cli.templates.properties import stray_parts
+from cli.templates.stacks import SECTIONS, Deployment, Stack
+from cli.templates.values import Unusable, Value, kind_of, text_of
 
 STAGE: Final = "dev"
 """The framework's default stage."""

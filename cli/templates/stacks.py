@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from catalog.cluster_backups.wording import some
-from cli.seeding.errors import SeedError
-from cli.seeding.files import Files
-from cli.seeding.seed import Contents, Note, Resource, Table
-from cli.seeding.templates import tables
-from cli.seeding.templates.functions import Functions
-from cli.seeding.templates.inputs import Inputs
-from cli.seeding.templates.properties import is_mistyped, oddities, stray_parts
-from cli.seeding.values import Unusable, Value, kind_of, text_of
+from cli.templates import tables
+from cli.templates.contents import Contents, Note, Resource, Table
+from cli.templates.errors import SeedError
+from cli.templates.files import Files
+from cli.templates.functions import Functions
+from cli.templates.inputs import Inputs
+from cli.templates.properties import is_mistyped, oddities, stray_parts
+from cli.templates.values import Unusable, Value, kind_of, text_of
 from runtime import system
 
 NESTING_MAX: Final = 10

@@ -6,8 +6,8 @@ Source: the resource schemas of CloudFormation, as cfn-lint 1.51 has them, and S
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from cli.seeding.templates.tables import GLOBAL_TABLE, SIMPLE_TABLE, TABLE
-from cli.seeding.values import Value, is_near
+from cli.templates.tables import GLOBAL_TABLE, SIMPLE_TABLE, TABLE
+from cli.templates.values import Value, is_near
 
 SCALABLE_TARGET: Final = "AWS::ApplicationAutoScaling::ScalableTarget"
 SCALING_POLICY: Final = "AWS::ApplicationAutoScaling::ScalingPolicy"

@@ -6,10 +6,10 @@ A member whose shape is None is not evaluated with its neighbours: it is read by
 from collections.abc import Callable
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
-from cli.seeding.seed import Resource
-from cli.seeding.templates.inputs import Inputs
-from cli.seeding.values import Value
+from cli.templates.contents import Resource
+from cli.templates.errors import SeedError
+from cli.templates.inputs import Inputs
+from cli.templates.values import Value
 
 TABLE: Final = "AWS::DynamoDB::Table"
 GLOBAL_TABLE: Final = "AWS::DynamoDB::GlobalTable"

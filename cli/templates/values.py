@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from cli.seeding.errors import SeedError
+from cli.templates.errors import SeedError
 
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "on"), True),

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import yaml
 
-from cli.seeding.errors import SeedError
-from cli.seeding.values import Unquoted
+from cli.templates.errors import SeedError
+from cli.templates.values import Unquoted
 
 DEPTH_MAX: Final = 100
 VALUES_MAX: Final = 1_000_000

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cli.seeding.errors import SeedError
-from cli.seeding.values import ExactFloat
+from cli.templates.errors import SeedError
+from cli.templates.values import ExactFloat
 from datamodel.files.decompression import compression_of
 
 _NOT_SPACE: Final = re.compile(r"[^\s\ufeff]")  # joined files have byte order marks inside
@@ -113,7 +113,7 @@ def parse(text: str, file: Path) -> list[Document]:
         )
         if not may_be_yaml:
             raise
-    from cli.seeding.yaml_values import read_yaml  # JSON seeds start faster without
+    from cli.templates.yaml_values import read_yaml  # JSON seeds start faster without
 
     found = [Document(value, f"{file}:{line}", True) for line, value in read_yaml(text, file)]
     if not found:

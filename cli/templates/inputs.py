@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from cli.seeding.values import Unusable
+from cli.templates.values import Unusable
 
 STEPS_MAX: Final = 1_000_000
 """Maximum evaluations for all templates of a seed. It stops values that multiply by referring to one another."""
