@@ -20,5 +20,5 @@ Lives here: validation, routing, writes and batches. Never here: durable state.
     tracing/        the spans of traced requests
     slow_requests/  the log of slow requests
 
-Read `composition.py` first, then `dispatch.py` and `context.py`.
+Read `composition.py` first, then `dispatch.py`, `call.py` and `context.py`.
 """

@@ -13,10 +13,11 @@ from catalog.tables.change_limits import SERVICE_CHANGE_LIMITS, ChangeLimits
 from datamodel.api.wording import WORDINGS
 from proto.wire.features import USES_STRETCH
 from router.access.permissions.gate import authorise_table
+from router.access_control import AccessControl
 from router.admission.answer_budget import ANSWER_BYTES_MAX
 from router.admission.flows import Admission
 from router.admission.throughput import Throughput
-from router.context import AccessControl, Dispatch, RequestContext, Services
+from router.context import Caller, Dispatch, RequestContext, Services
 from router.dispatch import LARGE_BODIES_BYTES_MAX, Dispatcher
 from router.measuring.measures import Measures
 from router.metrics import RouterMetrics
@@ -235,7 +236,7 @@ class Router:
 
             self.dispatch = sampling(platform.tracer, options.trace_sample, services, dispatcher)
 
-    def _assemble_access(self, options: Options, platform: Platform) -> AccessControl:
+    def _assemble_access(self, options: Options, platform: Platform) -> AccessControl[Caller]:
         catalog, region, account_id = self.catalog, options.region, options.account_id
         table_keys = TableKeys(
             catalog, self.secret_cipher, platform, options.key_services, region, account_id

@@ -36,7 +36,8 @@ from datamodel.errors import (
 from router.access.authentication import admit_at_once, admit_json, check_region, unless_malformed
 from router.access.permissions.gate import authorise_request
 from router.admission.flows import INITIAL_WINDOWS, Admission
-from router.context import Call, Reply, RequestContext, Services
+from router.call import Call
+from router.context import Reply, RequestContext, Services
 from router.metrics import OperationMetrics
 from router.operations.handlers import Handler
 from router.services.serving import Implementation, ServiceCall

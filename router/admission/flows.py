@@ -63,7 +63,7 @@ _IDLE_CAUSES: Final = frozenset((Cause.BACKOFF, Cause.CATALOG, Cause.CONFLICT))
 
 
 class Admitted(Protocol):
-    """The part of `router.context.Call` that admission uses."""
+    """The part of `router.call.Call` that admission uses."""
 
     context: RequestContext
     request: Any

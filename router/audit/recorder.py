@@ -14,8 +14,9 @@ from datamodel.api.table_names import TABLE_ARN
 from datamodel.errors import AccessDeniedError, DynamoDBError
 from datamodel.protocols.errors import status_and_code
 from router.access.long_calls import LongCall
+from router.access_control import REPORT_INTERVAL_S, AccessControl
 from router.audit.items import Part, Selection, describe_part, parts_of, table_name_in
-from router.context import REPORT_INTERVAL_S, AccessControl, Caller
+from router.context import Caller
 from router.services.table import SERVICES, Audit, AwsService, service_of
 from runtime.audit.events import (
     OWN_SOURCE,
@@ -57,7 +58,7 @@ class Recorder:
         self._reported: set[tuple[str, str, str, str]] = set()
         self._reported_since = 0.0
 
-    def attach(self, access: AccessControl) -> None:
+    def attach(self, access: AccessControl[Caller]) -> None:
         """Begin to observe. Unless some table is selected, a permitted item call costs nothing more."""
         access.observed |= BY_NAME.keys() - _ITEM_OPERATIONS
         access.observed |= {

@@ -13,7 +13,7 @@ from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from datamodel.errors import DynamoDBError
 from proto.wire.messages import Answer, Write, WrongPartition
-from router.context import Call
+from router.call import Call
 from router.measuring import events
 from router.routing.failures import as_repeated, error_of, for_write_in_doubt
 from router.routing.partition_map import TableEntry

@@ -36,7 +36,7 @@ from proto.wire.messages import (
 )
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacity, write_units
 from router.admission.full_tables import check_adds_nothing
-from router.context import Call
+from router.call import Call
 from router.items.legacy_parameters import attribute_updates, check_mixing, expected_condition
 from router.measuring.events import LARGE_UNITS, contributor, note_written
 from router.routing.partition_map import TableEntry

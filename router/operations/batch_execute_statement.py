@@ -29,7 +29,7 @@ from datamodel.errors import (
 from datamodel.items.key_encoding import PARTITION_KEY_TOO_LONG, SORT_KEY_TOO_LONG
 from datamodel.partiql import Select, Statement, Update, prepare_parameters, prepare_statement
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacities
-from router.context import Call
+from router.call import Call
 from router.items.batches import DUPLICATE_KEYS, count_overload
 from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry

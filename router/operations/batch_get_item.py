@@ -27,7 +27,7 @@ from datamodel.limits import (
 from proto.wire.items import unpack_item
 from proto.wire.messages import Answer, GetEach, Values
 from router.admission.capacity import consumed_capacities, read_units
-from router.context import Call
+from router.call import Call
 from router.items.batches import DUPLICATE_KEYS, Share, count_overload
 from router.items.projections import (
     check_projection_parameters,

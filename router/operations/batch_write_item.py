@@ -32,7 +32,7 @@ from proto.wire.messages import DELETE, PUT, Action, ActionResult, Answer, Write
 from router.admission.answer_budget import WRITE_BYTES_MAX
 from router.admission.capacity import IndexName, consumed_capacities, write_units
 from router.admission.full_tables import check_adds_nothing
-from router.context import Call
+from router.call import Call
 from router.items.batches import DUPLICATE_KEYS, Share, count_overload
 from router.items.write_path import SIZE, collection_metrics, index_units, note_write
 from router.measuring.events import LARGE_UNITS, note_throttled, note_written

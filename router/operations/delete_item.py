@@ -4,7 +4,7 @@ from datamodel.api.requests.items import DeleteItemInput
 from datamodel.items.items import normalise_item
 from datamodel.items.key_encoding import check_key
 from proto.wire.messages import DELETE
-from router.context import Call
+from router.call import Call
 from router.items.write_path import check_expressions, check_parameters, returns_old, send_write
 
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from datamodel.api.requests.tables import DescribeEndpointsRequest
-from router.context import Call
+from router.call import Call
 
 CACHE_PERIOD_MINUTES = 1440
 

@@ -4,7 +4,7 @@ import msgspec
 
 from catalog.quotas.rows import CLUSTER, TABLE_UNITS, UNITS
 from datamodel.api.requests.tables import DescribeLimitsInput
-from router.context import Call
+from router.call import Call
 from runtime.cluster.quotas import quotas_in
 
 

@@ -7,7 +7,7 @@ from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.partiql import Select, prepare_parameters, prepare_statement
 from router.admission.capacity import consumed_capacity
-from router.context import Call
+from router.call import Call
 from router.items.write_path import ALL_OLD
 from router.statements.next_tokens import make_token, read_token, statement_digests
 from router.statements.select_plans import SelectOptions

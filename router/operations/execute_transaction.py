@@ -32,7 +32,7 @@ from datamodel.partiql import (
 )
 from proto.wire.messages import Action, Reason
 from router.access.authorisation import PermissionDenied
-from router.context import Call
+from router.call import Call
 from router.items.projections import project
 from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry

@@ -9,7 +9,7 @@ from datamodel.items.key_encoding import check_key, encode_key
 from proto.wire.items import view_item
 from proto.wire.messages import Answer, Get, Value
 from router.admission.capacity import consumed_capacity, read_units
-from router.context import Call
+from router.call import Call
 from router.items.projections import check_projection_parameters, project, read_projection
 from router.measuring.events import contributor
 from router.routing.partition_map import TableEntry

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final, TypeAlias
 
-from router.context import Call
+from router.call import Call
 from router.operations import (
     batch_execute_statement,
     batch_get_item,

@@ -9,7 +9,7 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.tables import SSESpecification
 from datamodel.errors import ServiceUnavailableError
 from router.access.authorisation import PermissionDenied, authorise, check_permission
-from router.context import Call
+from router.call import Call
 from runtime.encryption.key_permissions import enforce_from_first_key
 from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
 from services.kms.policies import key_policy

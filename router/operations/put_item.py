@@ -4,7 +4,7 @@ from datamodel.api.requests.items import PutItemInput
 from datamodel.items.items import ReadOnlyItem, check_item_size, normalise_read_only
 from datamodel.items.key_encoding import check_item_key
 from proto.wire.messages import PUT
-from router.context import Call
+from router.call import Call
 from router.items.write_path import (
     NO_EXPRESSIONS,
     check_expressions,

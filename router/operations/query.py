@@ -10,7 +10,7 @@ from datamodel.expressions import (
     parse_key_expression,
     read_placeholders,
 )
-from router.context import Call
+from router.call import Call
 from router.items.legacy_parameters import (
     LegacyKeyConditions,
     check_attributes_to_get,

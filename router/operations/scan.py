@@ -6,7 +6,7 @@ from datamodel.expressions import (
     check_placeholders_allowed,
     read_placeholders,
 )
-from router.context import Call
+from router.call import Call
 from router.items.legacy_parameters import (
     check_attributes_to_get,
     check_mixing,

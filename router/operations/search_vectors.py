@@ -38,7 +38,7 @@ from proto.wire.answer_sizes import TooLarge
 from proto.wire.messages import Answer, Page, Query, WrongPartition
 from proto.wire.vector_messages import Match, Nearest, check_answer_size
 from router.admission.capacity import SHOW_INDEXES, SHOW_TOTAL
-from router.context import Call
+from router.call import Call
 from router.measuring.events import count_page
 from router.paging.index_reads import unknown_index
 from router.routing.failures import error_of

@@ -3,7 +3,7 @@
 from datamodel.api.requests.transactions import Get, TransactGetItemsInput
 from datamodel.items.items import Item, normalise_item
 from datamodel.items.key_encoding import check_key
-from router.context import Call
+from router.call import Call
 from router.items.projections import project, read_projection_expression
 from router.routing.partition_map import TableEntry
 from router.transactions.reads import TransactedRead, read_transacted

@@ -20,7 +20,7 @@ from datamodel.items.key_encoding import check_item_key, check_key, encode_key
 from datamodel.items.numbers import NOT_A_NUMBER, OVERFLOW, TOO_MANY_DIGITS, UNDERFLOW
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.messages import CHECK, DELETE, PUT, RETURN_NONE, UPDATE, Action, ActionKind
-from router.context import Call
+from router.call import Call
 from router.items.write_path import (
     ALL_OLD,
     NO_EXPRESSIONS,

@@ -14,7 +14,7 @@ from proto.wire.messages import (
     UPDATE,
     ReturnKind,
 )
-from router.context import Call
+from router.call import Call
 from router.items.write_path import check_expressions, check_parameters, send_write
 
 _RETURNS: Final[dict[str | None, ReturnKind]] = {

@@ -22,7 +22,7 @@ from datamodel.items.partial_items import reader_of
 from datamodel.limits import ITEM_SIZE_BYTES_MAX, PAGE_SIZE_BYTES_MAX
 from proto.wire.messages import Answer, Page, Query
 from router.admission.capacity import IndexName, IndexUnits, read_units
-from router.context import Call
+from router.call import Call
 from router.measuring.events import count_page
 from router.paging.index_reads import Item
 from router.paging.page_plans import PagePlan

@@ -8,7 +8,7 @@ import msgspec
 from datamodel.api.requests.items import QueryInput, ScanInput
 from datamodel.items.items import encode_item
 from router.admission.capacity import consumed_capacity
-from router.context import Call
+from router.call import Call
 from router.paging.converted_order import check_order, last_evaluated_key, unmarked
 from router.paging.index_reads import Item
 from router.paging.item_pages import PageReader, PageResult

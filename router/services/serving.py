@@ -15,7 +15,8 @@ from datamodel.errors import DynamoDBError, UnknownOperationError
 from datamodel.protocols.base import WireProtocol
 from router.access.authentication import admit
 from router.access.authorisation import require
-from router.context import Call, Reply, RequestContext, Services
+from router.call import Call
+from router.context import Reply, RequestContext, Services
 from router.metrics import OperationMetrics
 from router.services.table import AwsService
 

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from datamodel.api.requests.statements import BatchStatementRequest, ParameterizedStatement
 from datamodel.errors import DynamoDBError
-from router.context import Call
+from router.call import Call
 
 PREPARED_LENGTH_MAX: Final = 16 * 1024
 """Characters of statements that are parsed before yielding to the loop: some tens of milliseconds at worst."""

@@ -15,7 +15,7 @@ from datamodel.partiql import (
 from datamodel.partiql.statements import Column
 from router.access.authorisation import is_checked
 from router.access.permissions.statements import check_select
-from router.context import Call
+from router.call import Call
 from router.paging.index_reads import (
     ReadTarget,
     encode_position,

@@ -49,7 +49,7 @@ from proto.wire.messages import (
 )
 from router.access.authorisation import PermissionDenied
 from router.admission.capacity import IndexUnits, write_units
-from router.context import Call
+from router.call import Call
 from router.items.write_path import WriteExpressions, send_action
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest

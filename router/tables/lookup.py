@@ -14,7 +14,8 @@ from catalog.tables.system_tables import check_is_users
 from catalog.tables.table_descriptions import TableDescription, table_name_of
 from datamodel.api.shape_rules import TABLE_NAME_LENGTH_MIN
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
-from router.context import Call, Caller, RequestContext, Services
+from router.call import Call
+from router.context import Caller, RequestContext, Services
 from router.measuring.events import involve
 from router.routing.clusters import Cluster
 from router.routing.partition_map import OnTable, TableEntry

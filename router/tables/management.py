@@ -27,7 +27,7 @@ from datamodel.errors import (
     InternalServerError,
     ServiceUnavailableError,
 )
-from router.context import Call
+from router.call import Call
 from router.routing.clusters import Cluster
 from router.routing.table_sizes import NO_SIZE, TableSize
 from router.tables.lookup import fetch_table, recall_table

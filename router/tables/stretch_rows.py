@@ -25,7 +25,7 @@ from catalog.strong_tables.settings import (
 from catalog.tables.table_descriptions import TableDescription
 from catalog.tables.table_updates import check_is_there
 from datamodel.errors import InternalServerError
-from router.context import Call
+from router.call import Call
 from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_namesake, fetch_table
 from router.tables.management import (

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from datamodel.errors import DynamoDBError
 from proto.wire.messages import Reason
-from router.context import Call
+from router.call import Call
 from router.routing.partition_map import TableEntry
 from router.transactions.endings import cancelled
 from router.transactions.write_parts import Unfit

@@ -10,7 +10,8 @@ from typing import Final
 
 from catalog.strong_tables.refusals import not_supported
 from datamodel.errors import DynamoDBError, ServiceUnavailableError, ValidationError
-from router.context import Call, Services
+from router.call import Call
+from router.context import Services
 from router.routing.clusters import Cluster
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import Refuse, open_tables

@@ -11,7 +11,7 @@ from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item, unpack_item
 from proto.wire.messages import Reason
 from router.admission.capacity import read_units
-from router.context import Call
+from router.call import Call
 from router.measuring.events import involve, note_read
 from router.routing.partition_map import TableEntry
 from router.transactions.endings import (

@@ -23,7 +23,7 @@ from proto.wire.items import size_of_item
 from proto.wire.messages import Action, ActionResult, Reason
 from router.admission.capacity import write_units
 from router.admission.full_tables import check_adds_nothing
-from router.context import Call
+from router.call import Call
 from router.measuring.events import LARGE_BYTES, involve, note_written
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import authorise_table, known_table

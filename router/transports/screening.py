@@ -9,11 +9,12 @@ from collections.abc import Callable
 
 from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
-from router.context import AccessControl, RequestContext
+from router.access_control import AccessControl
+from router.context import Caller, RequestContext
 from router.services.table import DYNAMODB, service_of
 
 
-def _enforces(access: AccessControl | None) -> bool:
+def _enforces(access: AccessControl[Caller] | None) -> bool:
     return access is not None and access.mode is AuthMode.ENFORCE and access.mode_known.is_set()
 
 
@@ -27,8 +28,8 @@ class Screen:
 
     def __init__(
         self,
-        access: Callable[[], AccessControl | None],
-        access_for: Callable[[RequestContext], AccessControl | None],
+        access: Callable[[], AccessControl[Caller] | None],
+        access_for: Callable[[RequestContext], AccessControl[Caller] | None],
     ) -> None:
         self.access, self.access_for = access, access_for
         self._tasks: set[asyncio.Task[None]] = set()  # at most one for each request in flight

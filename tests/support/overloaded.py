@@ -1,7 +1,7 @@
 """Lets a router in this process refuse requests for overload, without any load."""
 
 from datamodel.errors import OverloadError
-from router.context import Call
+from router.call import Call
 
 
 def refuse_for_overload(monkeypatch, should_refuse) -> None:

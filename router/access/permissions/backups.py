@@ -12,7 +12,7 @@ from catalog.resource_policies.rows import ResourcePolicyRow
 from catalog.tables.table_descriptions import table_arn, table_name_of
 from router.access.authorisation import PermissionDenied, check_permission
 from router.access.permissions.resources import TagKeys, check_table, resolve, tags_of
-from router.context import Call
+from router.call import Call
 
 # Source: the developer guide, "Using IAM with DynamoDB backup and restore".
 _ON_NEW_TABLE: Final = (

@@ -3,7 +3,7 @@
 from datamodel.policies.prefixes import S3_ARN, telling_objects
 from router.access.authorisation import check_permission, circumstances
 from router.access.permissions.resources import TagKeys
-from router.context import Call
+from router.call import Call
 
 
 def check_reading(call: Call, bucket: str, prefix: str) -> None:

@@ -20,7 +20,7 @@ from router.access.authorisation import PermissionDenied, check_permission, circ
 from router.access.permissions.buckets import check_reading, check_writing
 from router.access.permissions.resources import check_table, resolve, tags_of
 from router.access.resource_policies import policy_of
-from router.context import Call
+from router.call import Call
 
 _KEYS_OF_ITEMS: Final = frozenset(
     ("dynamodb:leadingkeys", "dynamodb:firstpartitionkeyvalues", "dynamodb:attributes")

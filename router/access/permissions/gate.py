@@ -17,7 +17,7 @@ from router.access.authorisation import PermissionDenied, is_checked
 from router.access.permissions.rules import RULES, by_statement
 from router.access.permissions.statements import check_statements
 from router.access.permissions.table_keys import require_for_table
-from router.context import Call
+from router.call import Call
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import find_table
 

@@ -4,7 +4,7 @@ from catalog.backups.arns import import_arn, parse_import_arn
 from router.access.authorisation import check_permission
 from router.access.permissions.buckets import check_reading
 from router.access.permissions.resources import TagKeys, check_table
-from router.context import Call
+from router.call import Call
 
 
 def import_table(call: Call) -> None:

@@ -15,7 +15,7 @@ from router.access.permissions.item_keys import (
     WriteKeys,
 )
 from router.access.permissions.resources import check_table, resolve
-from router.context import Call
+from router.call import Call
 
 _TRANSACTED_WRITES: Final = {
     "Put": "dynamodb:PutItem",

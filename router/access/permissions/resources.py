@@ -9,7 +9,8 @@ from datamodel.policies.principals import PrincipalKind
 from datamodel.policies.variables import ContextValue, tag_value
 from router.access.authorisation import ConditionKeys, check_permission
 from router.access.resource_policies import policy_of
-from router.context import Call, Caller
+from router.call import Call
+from router.context import Caller
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from router.access.permissions import backups, exports, imports, items, scaling, streams, tables
-from router.context import Call
+from router.call import Call
 
 
 def by_statement(_: Call) -> None:

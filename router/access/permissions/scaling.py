@@ -4,7 +4,7 @@ from catalog.scaling.targets import ScalableTarget, place_of
 from datamodel.api.operations import SCALING_PREFIX
 from router.access.authorisation import check_permission
 from router.access.permissions.resources import TagKeys, check_table, resolve, tags_of
-from router.context import Call
+from router.call import Call
 from services.scaling.requests import RegisterScalableTarget, TargetRequest
 
 

@@ -26,7 +26,7 @@ from datamodel.partiql import (
 from router.access.permissions.item_keys import ItemKeys, implied_select
 from router.access.permissions.items import check_write
 from router.access.permissions.resources import check_table
-from router.context import Call
+from router.call import Call
 
 _SELECT: Final = "dynamodb:PartiQLSelect"
 _WRITES: Final = {

@@ -11,7 +11,8 @@ from router.access.permissions.item_keys import ReadKeys
 from router.access.permissions.resources import check_table, is_root_deleting_policy, request_tags
 from router.access.permissions.table_keys import require_decrypt
 from router.access.resource_policies import policy_of
-from router.context import Call, Caller
+from router.call import Call
+from router.context import Caller
 from runtime.cluster.key_gate import key_refusal
 from runtime.encryption.key_permissions import customer_key_of
 from runtime.triggers.roles import WRITING

@@ -16,7 +16,7 @@ from router.access.permissions.resources import (
     tags_of,
 )
 from router.access.permissions.streams import check_stream, known_stream
-from router.context import Call
+from router.call import Call
 
 REGIONS_MAX: Final = 100
 """Maximum regions that are authorised one by one. A request that names more is invalid."""

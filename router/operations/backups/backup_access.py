@@ -9,7 +9,7 @@ from catalog.backups.wording import invalid_request
 from catalog.strong_tables.archives import is_converting, is_shown_in
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ContinuousBackupsUnavailableError
-from router.context import Call
+from router.call import Call
 from router.routing.clusters import Cluster
 from router.tables.management import holder_of, left_s, now_ms
 from runtime.archive.rounds import PRESENT_TIMEOUT_S, Rounds

@@ -11,7 +11,7 @@ from catalog.backups.request_tokens import (
 )
 from catalog.backups.wording import invalid_request
 from datamodel.errors import DynamoDBError
-from router.context import Call
+from router.call import Call
 from router.routing.clusters import Cluster
 from router.tables.management import left_s, now_ms
 from runtime.cluster.catalog import RowWrite, insert, update

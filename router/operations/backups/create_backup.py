@@ -16,7 +16,7 @@ from catalog.strong_tables.archives import check_is_not_converting
 from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.backups import CreateBackupInput
 from datamodel.errors import ServiceUnavailableError
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import check_can_archive, fetch_call_us
 from router.operations.backups.holders import change_either_catalog
 from router.routing.clusters import Cluster

@@ -8,7 +8,7 @@ from catalog.backups.arns import parse_backup_arn
 from catalog.backups.descriptions import check_can_delete_backup, render_backup
 from catalog.backups.rows import BackupRow, RestoreRow
 from datamodel.api.requests.backups import DeleteBackupInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import arn_text, fetch_backup
 from router.operations.backups.holders import change_either_catalog
 from router.routing.clusters import Cluster

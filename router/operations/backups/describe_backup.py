@@ -7,7 +7,7 @@ from catalog.backups.arns import parse_backup_arn
 from catalog.backups.descriptions import render_backup
 from catalog.backups.rows import BackupRow
 from datamodel.api.requests.backups import DescribeBackupInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import if_shown_here, named_backup
 from router.tables.management import fetch_or_recall_row
 

@@ -7,7 +7,7 @@ from catalog.backups.recovery import is_on, render_recovery
 from catalog.backups.rows import ArchiveRow, row_name
 from catalog.backups.wording import no_such_table
 from datamodel.api.requests.backups import DescribeContinuousBackupsInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.holders import strong_recovery
 from router.tables.management import fetch_or_recall, fetch_or_recall_row, named_table, now_ms
 

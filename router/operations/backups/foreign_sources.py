@@ -19,7 +19,7 @@ from catalog.strong_tables.archives import replica_regions
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.access.authorisation import authorise, is_checked
 from router.access.permissions.backups import check_foreign_table, check_unasked_table
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import arn_text, named_backup
 from router.operations.backups.restoring import Source
 from router.tables.management import HOLD_MARGIN_S, left_s, now_ms

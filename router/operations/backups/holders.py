@@ -19,7 +19,7 @@ from datamodel.errors import (
     PointInTimeRecoveryUnavailableError,
     ServiceUnavailableError,
 )
-from router.context import Call
+from router.call import Call
 from router.routing.clusters import Cluster
 from router.tables.management import (
     TIMEOUT_S,

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.backups.descriptions import list_backups
 from catalog.backups.rows import BackupRow
 from datamodel.api.requests.backups import ListBackupsInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import if_shown_here
 from router.operations.backups.holders import stretch_rows
 from router.tables.management import TIMEOUT_S, left_s, named_table, now_ms

@@ -12,7 +12,7 @@ from catalog.backups.wording import invalid_request
 from catalog.json_rows import table_of_text
 from catalog.strong_tables.archives import is_shown_in
 from datamodel.api.requests.backups import RestoreTableFromBackupInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import arn_text, fetch_backup
 from router.operations.backups.foreign_sources import foreign_backup
 from router.operations.backups.restoring import Source, restore

@@ -14,7 +14,7 @@ from catalog.backups.restores import check_across_regions, source_table
 from catalog.backups.wording import no_such_table
 from datamodel.api.requests.backups import RestoreTableToPointInTimeInput
 from datamodel.errors import PointInTimeRecoveryUnavailableError
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import fetch_call_us
 from router.operations.backups.foreign_sources import foreign_past
 from router.operations.backups.holders import find_archive

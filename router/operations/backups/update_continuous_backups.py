@@ -13,7 +13,7 @@ from catalog.backups.wording import no_such_table
 from catalog.strong_tables.archives import period_in
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.backups import UpdateContinuousBackupsInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import check_can_archive
 from router.operations.backups.holders import strong_recovery
 from router.tables.lookup import fetch_table

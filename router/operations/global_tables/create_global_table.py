@@ -16,7 +16,7 @@ from catalog.jobs import change_jobs
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import CreateGlobalTableInput
 from datamodel.errors import ServiceUnavailableError
-from router.context import Call
+from router.call import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_new_member, regions

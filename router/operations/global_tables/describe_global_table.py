@@ -5,7 +5,7 @@ from typing import Any
 
 from catalog.global_tables.legacy import no_global_table, render_global_table
 from datamodel.api.requests.global_tables import DescribeGlobalTableInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.replicas import is_legacy
 from router.tables.management import fetch_or_recall
 

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.global_tables.legacy import no_global_table
 from catalog.global_tables.replica_scaling import render_replica_settings
 from datamodel.api.requests.global_tables import DescribeGlobalTableSettingsInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.replicas import is_legacy, members
 from router.tables.management import fetch_or_recall
 

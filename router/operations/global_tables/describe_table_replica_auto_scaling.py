@@ -7,7 +7,7 @@ from catalog.global_tables.replica_scaling import no_global_table, render_replic
 from catalog.strong_tables.descriptions import as_global_table
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import DescribeTableReplicaAutoScalingInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.replicas import is_legacy, members
 from router.tables.management import fetch_or_recall, named_table
 from router.tables.stretch_rows import recall_settings

@@ -13,7 +13,7 @@ from catalog.jobs import change_jobs
 from catalog.regions import Replication
 from catalog.tables.table_descriptions import TableDescription, table_not_found
 from datamodel.api.requests.tables import UpdateTableInput
-from router.context import Call
+from router.call import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere

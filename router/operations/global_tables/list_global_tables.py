@@ -8,7 +8,7 @@ from catalog.rows import tables_range
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import ListGlobalTablesInput
 from datamodel.listings import if_more, page_of
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 
 LIMIT: Final = 100

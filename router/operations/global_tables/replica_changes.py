@@ -18,7 +18,7 @@ from catalog.tables.table_descriptions import TableDescription
 from catalog.tables.table_updates import TableUpdate
 from datamodel.api.requests.tables import ReplicationGroupUpdate, UpdateTableInput
 from datamodel.errors import ServiceUnavailableError
-from router.context import Call
+from router.call import Call
 from router.operations.kms_keys import require_key
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table

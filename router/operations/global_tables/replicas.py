@@ -12,7 +12,7 @@ from catalog.jobs import change_jobs
 from catalog.regions import Replication
 from catalog.scaling.targets import Place, ScalableTarget
 from catalog.tables.table_descriptions import TableDescription
-from router.context import Call
+from router.call import Call
 from router.services.scaling.target_rows import change_target, fetch_table_targets
 from router.tables.management import change_table, hold_until_shared, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere

@@ -12,7 +12,7 @@ from catalog.global_tables.legacy import (
 from catalog.jobs import change_jobs
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import UpdateGlobalTableInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.create_global_table import check_members
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms

@@ -9,7 +9,7 @@ from catalog.global_tables.replica_scaling import as_settings, render_replica_se
 from catalog.regions import Replication
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import UpdateGlobalTableSettingsInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.replicas import change_settings, members, set_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s

@@ -23,7 +23,7 @@ from datamodel.api.requests.global_tables import (
     UpdateTableReplicaAutoScalingInput,
 )
 from datamodel.errors import ResourceNotFoundError
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.describe_table_replica_auto_scaling import describe
 from router.operations.global_tables.replicas import change_settings, is_legacy, set_targets
 from router.tables.lookup import fetch_table

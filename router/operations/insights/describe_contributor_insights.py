@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from datamodel.api.requests.tables import DescribeContributorInsightsInput
-from router.context import Call
+from router.call import Call
 from router.operations.insights.settings import fetch_named_table, fetch_setting
 
 

@@ -7,7 +7,7 @@ from catalog.insight_rows import InsightRow
 from datamodel.api.requests.tables import ListContributorInsightsInput
 from datamodel.errors import ValidationError
 from datamodel.listings import Listing, if_more
-from router.context import Call
+from router.call import Call
 from router.operations.insights.settings import fetch_named_table
 from router.tables.management import left_s
 

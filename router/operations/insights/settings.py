@@ -3,7 +3,7 @@
 from catalog.insight_rows import InsightRow, insight_row_name
 from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
 from datamodel.errors import ResourceNotFoundError
-from router.context import Call
+from router.call import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s, named_table
 

@@ -7,7 +7,7 @@ from catalog.insight_rows import RULES_MAX, InsightRow
 from catalog.tables.encryption import check_is_accessible
 from datamodel.api.requests.tables import UpdateContributorInsightsInput
 from datamodel.errors import LimitExceededError
-from router.context import Call
+from router.call import Call
 from router.operations.insights.settings import fetch_named_table, fetch_setting
 from router.tables.management import change_catalog, now_ms
 from runtime.cluster.catalog import WritePlan, insert, unchanged, update

@@ -2,7 +2,7 @@
 
 from catalog.triggers.rows import Members, WorkerRow
 from datamodel.api.requests.streams import DescribeKinesisStreamingDestinationInput
-from router.context import Call
+from router.call import Call
 from router.operations.streams.destinations import fetch_destinations, state_of
 from services.triggers.destinations import describe_destination
 

@@ -8,7 +8,8 @@ from catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.api.requests.streams import DescribeStreamInput
 from datamodel.errors import ValidationError
 from datamodel.listings import page_of
-from router.context import Call, Services
+from router.call import Call
+from router.context import Services
 from router.streams.stream_access import Shard, cluster_of, find_stream, shards_of
 from runtime.streams.stream_ids import parse_shard_id
 

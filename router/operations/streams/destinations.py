@@ -5,7 +5,7 @@ from dataclasses import replace
 from catalog.strong_tables.streams import is_deleted_replica
 from catalog.tables.table_descriptions import TableDescription, table_not_found
 from catalog.triggers.rows import DestinationRow, Members, TriggerState, is_in_force
-from router.context import Call
+from router.call import Call
 from router.tables.lookup import fetch_table
 from router.tables.management import hold, left_s, named_table, now_ms
 from services.triggers.destinations import destination_status

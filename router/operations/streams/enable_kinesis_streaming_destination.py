@@ -9,7 +9,7 @@ from datamodel.api.requests.streams import KinesisStreamingDestinationInput
 from datamodel.errors import ResourceInUseError, ValidationError
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_destination
-from router.context import Call
+from router.call import Call
 from router.operations.streams.destinations import answer, fetch_destinations, status_of
 from router.services.functions.admin_calls import ask_admin
 from router.tables.management import change_catalog, now_ms

@@ -10,7 +10,7 @@ from datamodel.api.requests.streams import GetRecordsInput
 from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.admission.stream_reads import admitted, units_of
 from router.admission.targets import StreamRead
-from router.context import Call
+from router.call import Call
 from router.measuring.events import count_records, involve
 from router.streams.stream_access import RECORDS_MAX, check_group, iterator_time_ms, read, stream_of
 from router.tables.lookup import known_table

@@ -13,7 +13,7 @@ from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import ResourceNotFoundError, TrimmedDataAccessError, ValidationError
-from router.context import Call
+from router.call import Call
 from router.streams.stream_access import Shard, find_shard, iterator_time_ms, look_for_stream, read
 from runtime.streams.stream_ids import (
     ShardIterator,

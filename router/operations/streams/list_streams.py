@@ -12,7 +12,7 @@ from datamodel.api.requests.streams import ListStreamsInput
 from datamodel.api.stream_arns import StreamArn, invalid_stream_arn, split_stream_arn
 from datamodel.errors import ValidationError
 from datamodel.listings import if_more, page_of
-from router.context import Call
+from router.call import Call
 from router.streams.stream_access import looking_up
 
 _LIMIT_MAX = 100

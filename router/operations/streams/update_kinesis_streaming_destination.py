@@ -5,7 +5,7 @@ from dataclasses import replace
 from catalog.triggers.rows import DestinationRow, Members
 from datamodel.api.requests.streams import UpdateKinesisStreamingDestinationInput
 from datamodel.errors import ValidationError
-from router.context import Call
+from router.call import Call
 from router.operations.streams.destinations import (
     answer,
     fetch_destinations,

@@ -13,7 +13,7 @@ from datamodel.api.requests.tables import CreateTableInput, WarmThroughput
 from datamodel.errors import (
     ResourceInUseError,
 )
-from router.context import Call
+from router.call import Call
 from router.operations.kms_keys import with_key
 from router.operations.tables.policy_attachments import check_and_bind
 from router.tables.lookup import fetch_table

@@ -5,7 +5,7 @@ from typing import Any
 
 from catalog.resource_policies.requests import check_revision, without_document
 from datamodel.api.requests.tables import DeleteResourcePolicyInput
-from router.context import Call
+from router.call import Call
 from router.operations.tables.policy_attachments import fetch_attachment, still_attached
 from router.tables.management import change_catalog
 from runtime.cluster.catalog import WritePlan, update

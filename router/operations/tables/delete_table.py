@@ -15,7 +15,7 @@ from catalog.tables.table_descriptions import TableDescription, deleted_part, ta
 from catalog.tables.table_updates import check_can_delete
 from datamodel.api.requests.tables import DeleteTableInput
 from datamodel.errors import ValidationError
-from router.context import Call
+from router.call import Call
 from router.tables.management import (
     change_table,
     hold,

@@ -7,7 +7,7 @@ from catalog.backups.restores import render_summary
 from catalog.backups.rows import RestoreRow, row_name
 from catalog.tables.table_descriptions import table_not_found
 from datamodel.api.requests.tables import DescribeTableInput
-from router.context import Call
+from router.call import Call
 from router.routing.table_sizes import NO_SIZE
 from router.tables.management import (
     fetch_or_recall,

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.tables.table_descriptions import check_is_filled, table_not_found
 from catalog.tables.time_to_live_requests import render_time_to_live
 from datamodel.api.requests.tables import DescribeTimeToLiveInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import fetch_or_recall, named_table
 from router.tables.stretch_rows import recall_settings
 

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.resource_policies.requests import policy_not_found
 from datamodel.api.requests.tables import GetResourcePolicyInput
 from datamodel.policies.bindings import show_principals
-from router.context import Call
+from router.call import Call
 from router.operations.tables.policy_attachments import current_directory, fetch_attachment
 
 

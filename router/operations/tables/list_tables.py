@@ -9,7 +9,7 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.tables import ListTablesInput
 from datamodel.limits import LIST_TABLES_LIMIT_MAX
 from datamodel.listings import if_more, page_of
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 from runtime.cluster.catalog import CatalogUnavailable
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from catalog.tables.table_descriptions import check_is_filled, resource_not_found, tagged_resource
 from datamodel.api.requests.tables import ListTagsOfResourceInput
-from router.context import Call
+from router.call import Call
 from router.operations.tables.stream_tags import stream_tags
 from router.tables.management import fetch_or_recall
 

@@ -15,7 +15,7 @@ from catalog.tables.table_descriptions import (
 )
 from datamodel.policies.bindings import bind_principals, named_identities
 from datamodel.policies.grammar import InvalidPrincipal
-from router.context import Call
+from router.call import Call
 from router.streams.stream_access import look_for_stream
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s

@@ -9,7 +9,7 @@ from catalog.tables.table_descriptions import TableDescription, stream_arn, tabl
 from datamodel.api.requests.tables import PutResourcePolicyInput
 from router.access.authorisation import PermissionDenied, authorise, decide
 from router.access.permissions.resources import tags_of
-from router.context import Call
+from router.call import Call
 from router.operations.tables.policy_attachments import (
     check_and_bind,
     fetch_attachment,

@@ -10,7 +10,7 @@ from dataclasses import replace
 from catalog.rows import StreamRow
 from catalog.stored_rows import row_key
 from catalog.tables.table_descriptions import check_tag_set, resource_not_found
-from router.context import Call
+from router.call import Call
 from router.streams.stream_access import look_for_stream
 from router.tables.management import change_catalog, left_s
 from runtime.cluster.catalog import (

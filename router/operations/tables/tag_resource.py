@@ -15,7 +15,7 @@ from catalog.tables.table_descriptions import (
 )
 from datamodel.api.requests.tables import TagResourceInput
 from datamodel.errors import ResourceInUseError, ValidationError
-from router.context import Call
+from router.call import Call
 from router.operations.tables.stream_tags import change_stream_tags
 from router.tables.management import change_table
 from runtime.cluster.catalog import RowWrite

@@ -11,7 +11,7 @@ from catalog.tables.table_descriptions import (
 )
 from datamodel.api.requests.tables import UntagResourceInput
 from datamodel.errors import ValidationError
-from router.context import Call
+from router.call import Call
 from router.operations.tables.stream_tags import change_stream_tags
 from router.operations.tables.tag_resource import check_can_tag, with_tags
 from router.tables.management import change_table

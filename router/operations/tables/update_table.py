@@ -23,7 +23,7 @@ from catalog.tables.encryption import KeyName, requested_key
 from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
 from catalog.tables.table_updates import TableUpdate, check_update, update_table
 from datamodel.api.requests.tables import UpdateTableInput
-from router.context import Call
+from router.call import Call
 from router.operations.global_tables.disassociation import (
     is_about_disassociation,
     update_disassociation,

@@ -10,7 +10,7 @@ from catalog.tables.encryption import check_is_accessible
 from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
 from catalog.tables.time_to_live_requests import update_time_to_live
 from datamodel.api.requests.tables import UpdateTimeToLiveInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import (
     change_table,
     hold,

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias, TypeVar
 
 from datamodel.protocols.steps import Steps
 from router.access.authorisation import ConditionKeys, require
-from router.context import Call
+from router.call import Call
 from services.cloudwatch.errors import InvalidParameterCombination
 from services.cloudwatch.names import PREFIX
 

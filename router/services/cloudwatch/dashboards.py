@@ -16,7 +16,7 @@ import msgspec
 from datamodel.listings import if_more, page_of
 from router.access.authorisation import is_checked
 from router.access.permissions.resources import TagKeys
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch.calls import Handler, Members, check_history_is_kept, require_action
 from runtime.history.dashboards import TAGS_TOPIC, TOPIC
 from runtime.history.table import Record

@@ -9,7 +9,7 @@ from typing import Any, Final
 from catalog.insight_rows import PKC, PKT, SKC, InsightRow, rules_of
 from catalog.tables.table_descriptions import table_arn
 from datamodel.listings import Listing
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch.calls import Handler, Members, in_turns, require_action
 from router.tables.management import left_s
 from runtime.cluster.key_gate import key_refusal

@@ -10,7 +10,7 @@ import msgspec
 
 from datamodel.listings import page_of
 from datamodel.protocols.steps import StepCounter, Steps
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch.calls import (
     Handler,
     Members,

@@ -16,7 +16,7 @@ from datamodel.errors import (
 )
 from router.access.permissions.item_keys import ReadKeys
 from router.access.permissions.resources import check_table
-from router.context import Call
+from router.call import Call
 from runtime.process.relay import ADDRESS, ANY_TABLE, Relayed
 from services.advice import hot_keys
 

@@ -7,7 +7,7 @@ from uuid import UUID
 from catalog.scaling import activities
 from catalog.scaling.rows import TARGETS
 from catalog.scaling.targets import NAMESPACE, TARGETS_MAX, Place, ScalableTarget, place_of
-from router.context import Call
+from router.call import Call
 from router.services.scaling.target_rows import (
     change_target,
     fetch_activities,

@@ -10,7 +10,7 @@ from router.access.authentication import admit_json
 from router.access.authorisation import authorise
 from router.access.permissions.gate import authorise_request
 from router.access.permissions.scaling import check_target
-from router.context import Call
+from router.call import Call
 from router.services.scaling.operations import HANDLERS
 from router.services.scaling.target_rows import fetch_targets
 from router.services.serving import Implementation, ServiceCall

@@ -17,7 +17,7 @@ from catalog.scaling.targets import Place, ScalableTarget, is_resource
 from datamodel.api.operations import SCALING_PREFIX
 from router.access.authorisation import authorise
 from router.access.permissions.scaling import check_target
-from router.context import Call
+from router.call import Call
 from runtime.cluster.catalog import RowWrite, WriteContention, WritePlan, insert, remove, update
 from runtime.history.alarms import writes_of
 from services.alarms.tracking import keep_alarms

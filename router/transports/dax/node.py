@@ -12,7 +12,8 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ResourceNotFoundError
 from router.access.authorisation import is_checked
 from router.access.permissions.table_keys import require_for_table
-from router.context import Call, Dispatch, Services
+from router.call import Call
+from router.context import Dispatch, Services
 from router.dispatch import Dispatcher
 from router.transports.dax.attribute_lists import AttributeLists
 from router.transports.dax.cache import Cache

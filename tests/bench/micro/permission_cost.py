@@ -6,7 +6,8 @@ from functools import partial
 
 from datamodel.api.requests.items import GetItemInput
 from router.access.permissions.gate import authorise_request, authorise_table
-from router.context import Call, RequestContext
+from router.call import Call
+from router.context import RequestContext
 from tests.local.permissions.harness import TABLES, allow, only, running, user
 
 CALLS = 1000

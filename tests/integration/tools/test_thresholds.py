@@ -2,7 +2,7 @@
 
 import re
 
-import router.context
+import router.call
 import router.dispatch
 import router.items.projections
 from tests.cluster.harness import ROOT
@@ -66,10 +66,10 @@ def test_a_constant_that_is_named_like_a_threshold_is_listed_or_explained():
 
 
 def test_a_value_reaches_those_who_imported_it_and_is_taken_back():
-    usual = router.context.SMALL_ANSWER_BYTES
+    usual = router.call.SMALL_ANSWER_BYTES
     with thresholds.applied(thresholds.lowest()):
-        assert router.context.SMALL_ANSWER_BYTES == 1
-    assert router.context.SMALL_ANSWER_BYTES == usual > 1
+        assert router.call.SMALL_ANSWER_BYTES == 1
+    assert router.call.SMALL_ANSWER_BYTES == usual > 1
 
 
 def test_a_namesake_in_another_module_keeps_its_value():

@@ -52,13 +52,13 @@ BUGS = {
         (".resources.TagKeys.get", "*self.removed", ""),
     ],
     execution.test_a_table_that_was_created_anew_is_judged_anew: [
-        ("router.context.Call.refresh", "self.authorise_again", ""),
+        ("router.call.Call.refresh", "self.authorise_again", ""),
         ("router.items.batches.Share._ask_again", "self._call.authorise_again", ""),
         ("router.transactions.writes.TransactedWrites._make", "self._call.authorise_again", ""),
         ("router.tables.lookup.fetch_table", "authorise_table(", "("),
     ],
     execution.test_an_index_that_was_created_anew_is_judged_by_its_new_key: [
-        ("router.context.Call.authorise_again", "before.global_indexes", "found.global_indexes"),
+        ("router.call.Call.authorise_again", "before.global_indexes", "found.global_indexes"),
     ],
     execution.test_a_table_that_the_router_does_not_know_is_judged_by_its_key: [
         (".gate.authorise_table", "call.judged[name] is table", "True"),

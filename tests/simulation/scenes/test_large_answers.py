@@ -8,17 +8,14 @@ from collections import Counter
 
 import pytest
 
-from router import context
+from router import call, context
 from router.admission import answer_budget
 from storagenode.replicas.reads import outlets, query_pages, reading
 from tests.simulation.patching import Patch, mutated
 from tests.simulation.running import passing
 
 NARROW: tuple[Patch, ...] = (
-    *(
-        (module, "SMALL_ANSWER_BYTES", 40)
-        for module in (answer_budget, context, query_pages, reading)
-    ),
+    *((module, "SMALL_ANSWER_BYTES", 40) for module in (answer_budget, call, query_pages, reading)),
     (answer_budget, "SHARED_BYTES", 400),
     (answer_budget, "ASKED_BYTES_MAX", 1_500_000),
     (context, "WRITE_BYTES_MAX", 100),
@@ -41,8 +38,8 @@ def counted(owner: type, name: str, counts: Counter[str]) -> Patch:
 def test_clients_are_told_the_truth_in_pieces(seed: int) -> None:
     counts: Counter[str] = Counter()
     watched = (
-        counted(context.Call, "wait_for_budget", counts),
-        counted(context.Call, "wait_to_write", counts),
+        counted(call.Call, "wait_for_budget", counts),
+        counted(call.Call, "wait_to_write", counts),
         counted(answer_budget.ByteBudget, "_look", counts),
         counted(outlets.Outlets, "_look", counts),
     )

@@ -5,7 +5,7 @@ from admin.control.conversions.handover import Handover
 from admin.control.moves import replica_jobs
 from admin.control.placing.failure_domains import FailureDomain, host_of
 from proto.wire.feed_messages import HIDDEN
-from router import context
+from router import call
 from router.transactions import token_lookup
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.routing.cut_off import CutOffWatch
@@ -48,7 +48,7 @@ MUTATIONS = {
         (token_lookup, "BOTH_CLUSTERS_S", 0),
     ],
     "a write is repeated in the other cluster": [
-        (context, "for_write_in_doubt", lambda _, found: found),
+        (call, "for_write_in_doubt", lambda _, found: found),
         rewritten(
             Writes, "_is_known", "results is not None", "results and not self._owner.status.fence"
         ),

@@ -3,7 +3,7 @@
 import random
 from collections import Counter
 
-from router.context import AccessControl
+from router.access_control import AccessControl
 
 
 def bare_access(identities=None) -> AccessControl:

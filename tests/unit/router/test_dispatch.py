@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from datamodel.api.shapes import IMPLEMENTED_OPERATIONS
 from datamodel.errors import ResourceInUseError
-from router.context import Call, RequestContext
+from router.call import Call
+from router.context import RequestContext
 from router.dispatch import Dispatcher
 from router.operations.handlers import HANDLERS
 from runtime.cluster.catalog import CatalogUnavailable, WriteOutcomeUnknown

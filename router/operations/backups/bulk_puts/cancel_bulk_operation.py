@@ -6,7 +6,7 @@ from typing import Any
 
 from catalog.backups.wording import invalid_request
 from datamodel.api.requests.bulk import CancelBulkOperationInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.bulk_puts.describe_bulk_operation import fetch_bulk_put
 from router.tables.management import change_catalog
 from runtime.cluster.catalog import WritePlan, update

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.backups.arns import bulk_operation_not_found, parse_bulk_operation_arn
 from catalog.backups.bulk_puts import BulkRow, render_bulk_put
 from datamodel.api.requests.bulk import DescribeBulkOperationInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.backups.bucket_jobs import newest_first
 from catalog.backups.bulk_puts import BulkRow, render_bulk_summary
 from datamodel.api.requests.bulk import ListBulkOperationsInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 
 

@@ -19,7 +19,7 @@ from catalog.tables.encryption import check_is_accessible
 from catalog.tables.table_descriptions import table_not_found
 from datamodel.api.requests.bulk import StartBulkPutItemsInput
 from datamodel.errors import IdempotentParameterMismatchError, ResourceInUseError
-from router.context import Call
+from router.call import Call
 from router.operations.backups.client_tokens import claim_token
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, left_s, named_table, now_ms

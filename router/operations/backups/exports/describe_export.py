@@ -6,7 +6,7 @@ from typing import Any
 from catalog.backups.arns import export_not_found, parse_export_arn
 from catalog.backups.exports import ExportRow, render_export
 from datamodel.api.requests.bulk import DescribeExportInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 
 

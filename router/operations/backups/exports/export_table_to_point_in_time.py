@@ -27,7 +27,7 @@ from datamodel.errors import (
     ServiceUnavailableError,
     TableNotFoundError,
 )
-from router.context import Call
+from router.call import Call
 from router.operations.backups.backup_access import fetch_call_us
 from router.operations.backups.client_tokens import claim_token
 from router.operations.backups.holders import change_either_catalog, find_archive

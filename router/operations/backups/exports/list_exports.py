@@ -8,7 +8,7 @@ from catalog.backups.export_requests import exported_table
 from catalog.backups.exports import ExportRow, render_export_summary
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.bulk import ListExportsInput
-from router.context import Call
+from router.call import Call
 from router.operations.backups.holders import stretch_rows
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s

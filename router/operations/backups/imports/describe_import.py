@@ -6,7 +6,7 @@ from typing import Any
 from catalog.backups.arns import import_not_found, parse_import_arn
 from catalog.backups.imports import ImportRow, render_import
 from datamodel.api.requests.bulk import DescribeImportInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import fetch_or_recall_row
 
 

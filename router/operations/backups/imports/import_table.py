@@ -11,7 +11,7 @@ from catalog.job_kinds import IMPORT_TABLE
 from catalog.quotas.checks import check_can_begin
 from datamodel.api.requests.bulk import ImportTableInput
 from datamodel.errors import ImportConflictError, ResourceInUseError
-from router.context import Call
+from router.call import Call
 from router.operations.backups.client_tokens import claim_token
 from router.operations.kms_keys import with_key
 from router.tables.lookup import fetch_table

@@ -7,7 +7,7 @@ from catalog.backups.export_requests import exported_table
 from catalog.backups.import_requests import import_page
 from catalog.backups.imports import ImportRow, render_import_summary
 from datamodel.api.requests.bulk import ListImportsInput
-from router.context import Call
+from router.call import Call
 from router.tables.management import left_s
 
 

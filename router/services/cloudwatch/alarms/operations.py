@@ -7,7 +7,7 @@ from typing import Final
 
 from catalog.alarms.rows import ACTIONS_OF, COMPOSITE_ALARM, Account, Alarms, HistoryRow, Settings
 from router.access.permissions.resources import TagKeys
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch.alarms.stored import (
     AlarmKeys,
     account_of,

@@ -7,7 +7,7 @@ from typing import Final
 from catalog.alarms.rows import Account, ActionRow, AlarmRow, Alarms, HistoryRow
 from datamodel.policies.variables import ContextValue
 from router.access.permissions.resources import TagKeys
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch.calls import require_action
 from router.services.scaling.target_rows import ATTEMPTS_MAX, left_s, now_ms
 from runtime.cluster.catalog import WritePlan

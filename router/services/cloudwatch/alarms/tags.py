@@ -5,7 +5,7 @@ from typing import Final
 
 from catalog.alarms.rows import Account, Alarms
 from router.access.permissions.resources import TagKeys
-from router.context import Call
+from router.call import Call
 from router.services.cloudwatch import dashboards
 from router.services.cloudwatch.alarms.stored import account_of, change_alarms, fetch_alarms
 from router.services.cloudwatch.calls import Handler, Members, require_action

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 from msgspec.structs import replace
 
-import router.context
+import router.call
 from datamodel.items.key_encoding import table_id_of
 from proto.wire.transaction_messages import COMMIT, DECIDE, FORGET
 from storagenode.node import Node
@@ -87,7 +87,7 @@ class Outage(Scene):
 
 @contextmanager
 def outage(directory, apart, *bugs):
-    patient = [(router.context, name, 60.0) for name in ("REQUEST_TIMEOUT_S", "DEADLINE_S")]
+    patient = [(router.call, name, 60.0) for name in ("REQUEST_TIMEOUT_S", "DEADLINE_S")]
     with mutated((*patient, *bugs)), calm_cluster(directory, 0.0005) as stage:
         yield Outage(*stage, apart)
 
