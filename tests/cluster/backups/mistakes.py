@@ -1,6 +1,6 @@
 """A bad writer, good writers that go on, a rewind under faults, and a model of what the table must hold.
 
-`test_rewind.py` runs it on a small table, and `tests.bench.rewind` on a large one.
+`test_rewind.py` runs it.
 """
 
 import http.client
