@@ -19,9 +19,7 @@ _SUMMARIES = {
     "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
     "features": "CPU for an item in each feature, beside a peer or floor and an earlier commit",
     "compare": "the main operations beside other systems, and the cost of replication",
-    "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",
     "access": "what signatures, a policy and TLS add to a get",
-    "grpc_calls": "gRPC's cost for a router beside HTTP's, and the Python client beside boto3",
     "encryption": "what encryption at rest adds to a request",
     "consumers": "the cost and the delay of global indexes and streams",
     "triggers": "the delay, the rate and the cost of triggers",
@@ -47,7 +45,6 @@ _SUMMARIES = {
     "sizes.nodes": "one cluster of many nodes against separate clusters of three",
     "sizes.large_cluster": "routers, admins and the catalog of a large cluster",
     "sizes.soak": "memory, disk and latency under a long mixed load",
-    "micro.dax": "a read from DAX's cache",
     "micro.raft_cost": "replication with one group and with many",
     "micro.raft_turn": "CPU of Raft itself",
     "resources.alarm_delay": "how long an alarm takes to begin and to end",
@@ -91,14 +88,12 @@ SUITES = {
             normal="--operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2"
             " --systems quorate,fixed-reply,dynalite-memory,etcd-grpc",
         ),
-        Part("entries", "ENTRIES_ARGS", small="--rounds 2"),
         Part(
             "access",
             "ACCESS_ARGS",
             small="--rounds 1 --seconds 1 --concurrency 16",
             normal="--seconds 1 --concurrency 16",
         ),
-        Part("grpc_calls", "GRPC_ARGS", small="--rounds 1"),
         Part("encryption", "ENCRYPTION_ARGS", small="--rounds 3"),
         Part(
             "consumers",
@@ -113,7 +108,6 @@ SUITES = {
             small="--vectors 22000 --items 200 --seconds 1",
             normal="--vectors 200000 --items 25000 --seconds 8",
         ),
-        Part("micro.dax", "DAX_ARGS"),
         Part(
             "regions",
             "REGIONS_ARGS",

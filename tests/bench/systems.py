@@ -21,7 +21,6 @@ import grpc
 
 from catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
-from runtime.process.leveldb_binding import plyvel
 from tests.bench.baselines.etcd import calls
 from tests.bench.baselines.etcd.connection import Connection
 from tests.cluster.harness import LocalCluster, wait_until
@@ -412,29 +411,6 @@ class FixedReply(Spawned):
 
     def fill(self, keys: int, partitions: int = 1) -> None:
         """Nothing to fill."""
-
-
-class BareSet(Spawned):
-    """Control: a router and three nodes that do nothing but replicate puts durably."""
-
-    name = "bare-set"
-    operations = frozenset({"put"})
-
-    def start(self, directory: Path) -> None:
-        """Start each process after those that it connects to."""
-        router, leader, *followers = free_ports(4)
-        self._directories = {port: directory / f"bare-{port}" for port in (*followers, leader)}
-        for port, own in self._directories.items():
-            self._serve("bare_set", port, own, *(followers if port == leader else ()))
-        self._serve("bare_set", router, "router", leader)
-
-    def check_replicas(self) -> None:
-        """Check that the stopped nodes hold items, and all the same ones."""
-        held = []
-        for directory in self._directories.values():
-            with closing(plyvel().DB(str(directory))) as engine:
-                held.append(dict(engine.iterator()))
-        assert {} != held[0] == held[1] == held[2], f"{self.name} did not do the writes"
 
 
 def find_dynalite() -> str | None:

@@ -1,1 +1,1 @@
-"""What Quorate is measured against: a client of etcd, a bare replica set, and HTTP with a fixed reply."""
+"""What Quorate is measured against: a client of etcd, and HTTP with a fixed reply."""

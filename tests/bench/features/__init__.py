@@ -9,6 +9,7 @@ items.py          the shapes of items, and what each table must hold
 store.py          what `calls` needs of a system
 on_quorate.py     a cluster, and DynamoDB's requests and PartiQL's
 transports.py     HTTP, gRPC and DAX
+libraries.py      boto3 and the Python client
 on_postgresql.py  the same items as `jsonb`
 meters.py         CPU in turns, and ratios with their errors
 """

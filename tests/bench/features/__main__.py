@@ -8,8 +8,9 @@ A figure is microseconds of CPU for an item that is read or written, in all of a
 command, if the row is one. Some rows have a second line for one event loop, where that bounds the rate. The
 ratio to the earlier commit has its standard error, from the differences between the turns.
 
-A row's name begins with its interface: http, grpc, pipeline (of gRPC), partiql, dax, cached (a hit in DAX's
-cache) or command.
+A row's name begins with its interface: http, grpc, pipeline and pipeline_json (of gRPC), partiql, dax, cached
+(a hit in DAX's cache), command, or one of the libraries boto3, client and async_client. A name with `_alone` has
+one request in flight.
 """
 
 import argparse

@@ -11,12 +11,16 @@ from tests.bench.features.store import IN_FLIGHT, Run, in_groups
 
 
 def _repeated(
-    run: Run, requests: list[Any], items: int, check: Callable[[list[Any]], None]
+    run: Run,
+    requests: list[Any],
+    items: int,
+    check: Callable[[list[Any]], None],
+    in_flight: int = IN_FLIGHT,
 ) -> Iterator[None]:
     """Send requests that read so many items, as often in each turn as its amount needs."""
     times = max(1, round(run.amount / items))
     # A slot of PostgreSQL has one reader at a time.
-    in_flight = min(IN_FLIGHT, len(requests))
+    in_flight = min(in_flight, len(requests))
     checked = run.store.ask(requests, IN_FLIGHT)
     check(checked)
     yield
@@ -39,7 +43,12 @@ def _check(
 
 
 def _in_groups(
-    run: Run, table: Table, groups: list[Sequence[int]], request: Callable, view: View = View.WHOLE
+    run: Run,
+    table: Table,
+    groups: list[Sequence[int]],
+    request: Callable,
+    view: View = View.WHOLE,
+    in_flight: int = IN_FLIGHT,
 ) -> Iterator[None]:
     """Read each group of items with one request."""
     groups = list(islice(cycle(groups), min(math.ceil(run.amount / len(groups[0])), 200)))
@@ -48,14 +57,15 @@ def _in_groups(
         for numbers, answer in zip(groups, answers, strict=True):
             _check(run, table, view, numbers, [answer])
 
-    return _repeated(run, list(map(request, groups)), sum(map(len, groups)), check)
+    return _repeated(run, list(map(request, groups)), sum(map(len, groups)), check, in_flight)
 
 
-def read(operation: str, group: int, run: Run) -> Iterator[None]:
+def read(operation: str, group: int, run: Run, in_flight: int = IN_FLIGHT) -> Iterator[None]:
     """Read items by their keys, so many in a request."""
     table = run.store.table(run.items, run.count)
     groups = in_groups(table.shuffled, min(group, max(2, 800_000 // run.items.size)))
-    yield from _in_groups(run, table, groups, partial(getattr(run.store, operation), table))
+    request = partial(getattr(run.store, operation), table)
+    yield from _in_groups(run, table, groups, request, in_flight=in_flight)
 
 
 def query(limit: int, view: View, run: Run) -> Iterator[None]:

@@ -1,15 +1,18 @@
 """Floors: the core of a row's work in one library, without servers or replicas."""
 
+import multiprocessing
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+import grpc
 import msgspec
 import numpy as np
+import uvloop
 
 from runtime.process.leveldb_binding import plyvel
 from tests.bench.features.items import WANTED
@@ -22,7 +25,10 @@ from tests.bench.features.jobs import (
     totals_of,
     write_lines,
 )
-from tests.bench.features.store import Run
+from tests.bench.features.meters import ALL, Meter
+from tests.bench.features.store import IN_FLIGHT, Run
+from tests.bench.features.transports import Grpc
+from tests.bench.systems import cpu_seconds
 
 
 def filter_in_leveldb(run: Run) -> Iterator[None]:
@@ -42,6 +48,46 @@ def filter_in_leveldb(run: Run) -> Iterator[None]:
                 decoded = map(msgspec.msgpack.decode, values)
                 found = [each for each in decoded if each["kind"]["S"] == WANTED]
             assert found == due
+            yield
+
+
+def _serve_nothing(told: Any) -> None:
+    """Answer GetItem with an empty message for ever, and send the port to the pipe `told`."""
+
+    async def answer(_request: bytes, _context: object) -> bytes:
+        return b""
+
+    async def serve() -> None:
+        methods = {"GetItem": grpc.unary_unary_rpc_method_handler(answer)}
+        service = grpc.method_handlers_generic_handler("quorate.v1.DynamoDB", methods)
+        server = grpc.aio.server(handlers=[service])
+        port = server.add_insecure_port("127.0.0.1:0")
+        await server.start()
+        told.send(port)
+        await server.wait_for_termination()
+
+    uvloop.run(serve())
+
+
+def empty_grpc_calls(run: Run) -> Iterator[None]:
+    """Call a server of grpcio that does nothing. Only the server's CPU counts."""
+    ports, told = multiprocessing.Pipe()
+    server = multiprocessing.get_context("spawn").Process(target=_serve_nothing, args=(told,))
+    with ExitStack() as stack:
+        server.start()
+        stack.callback(server.join)
+        stack.callback(server.kill)
+        told.close()
+        transport = Grpc(stack, f"127.0.0.1:{ports.recv()}")
+        calls = [("GetItem", b"")] * run.amount
+        transport.ask(calls, IN_FLIGHT)
+        meter = Meter(lambda: {ALL: cpu_seconds([server.pid])})
+        yield
+        for _ in range(run.turns):
+            with meter.turn(len(calls)):
+                answers = transport.ask(calls, IN_FLIGHT)
+            assert answers == calls
+            run.meter.turns.append(meter.turns[-1])
             yield
 
 

@@ -4,6 +4,7 @@ import random
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from decimal import Decimal
 from enum import Enum, Flag, auto
 from functools import cached_property
 from typing import Any
@@ -70,7 +71,7 @@ def typed(value: Any) -> dict[str, Any]:
             return {"S": value}
         case bool():
             return {"BOOL": value}
-        case int() | float():
+        case int() | float() | Decimal():
             return {"N": str(value)}
         case list():
             return {"L": list(map(typed, value))}

@@ -14,9 +14,10 @@ from typing import Any
 import boto3
 
 from tests.bench.features.items import PROJECTED, WANTED, Has, Item, Table, View, typed
+from tests.bench.features.libraries import Awaiting, Blocking, Boto3
 from tests.bench.features.meters import ALL, ROUTER, Reading, of_ended_children
 from tests.bench.features.store import IN_FLIGHT, Store, Tables
-from tests.bench.features.transports import Dax, Grpc, Http, Members, Pipeline
+from tests.bench.features.transports import Dax, Grpc, Http, JsonPipeline, Members, Pipeline
 from tests.bench.systems import ROOT, cpu_seconds
 from tests.cluster.harness import CREDENTIALS, LocalCluster, wait_until
 from tests.conformance.tables import create_request
@@ -85,6 +86,14 @@ class Cluster:
                 return Api(self, Grpc(stack, self.local.grpc))
             case "pipeline":
                 return Api(self, Pipeline(stack, self.local.grpc))
+            case "pipeline_json":
+                return Api(self, JsonPipeline(stack, self.local.grpc))
+            case "boto3":
+                return Library(self, Boto3(stack, self.local.http))
+            case "client":
+                return Library(self, Blocking(stack, self.local.grpc))
+            case "async_client":
+                return Library(self, Awaiting(stack, self.local.grpc))
         return Api(self, Dax(stack, self._dax_url(interface)))
 
     def _dax_url(self, interface: str) -> str:
@@ -126,7 +135,7 @@ class Api(Store):
     is_typed = True
     _CURSOR = ("LastEvaluatedKey", "ExclusiveStartKey")
 
-    def __init__(self, cluster: Cluster, transport: Http | Grpc | Dax) -> None:
+    def __init__(self, cluster: Cluster, transport: Http | Grpc | Dax | Boto3) -> None:
         self.cluster, self.tables, self._transport = cluster, cluster.tables, transport
 
     @cached_property
@@ -335,6 +344,14 @@ class Api(Store):
         return self.request(
             "TransactWriteItems", TransactItems=puts, ClientRequestToken=str(uuid.uuid4())
         )
+
+
+class Library(Api):
+    """Requests through a client library in this process, whose CPU counts too."""
+
+    def read_cpu(self) -> Reading:
+        reading = super().read_cpu()
+        return reading | {ALL: reading[ALL] + time.process_time()}
 
 
 class PartiQL(Api):

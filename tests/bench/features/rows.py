@@ -73,20 +73,25 @@ def _job(name: str, work: Work, small: int, large: int, turns: int, **peers: Wor
 # Above 16 MB a partition keeps its items in blob files.
 _read = partial(_requests, counts=(10_000, 176))
 _write = partial(_requests, counts=(2000, 176), turns=8)
-_dax = partial(_requests, counts=(400, 8), turns=6, counted=(ALL, ROUTER))
+_WITH_ROUTER = (ALL, ROUTER)
+_dax = partial(_requests, counts=(400, 8), turns=6, counted=_WITH_ROUTER)
 
 _GET, _BATCH_GET = partial(calls.read, "get", 1), partial(calls.read, "batch_get", 100)
+_GET_STRONG = partial(calls.read, "get_strong", 1)
 _QUERY_20, _QUERY_200 = (partial(calls.query, limit, View.WHOLE) for limit in (20, 200))
 _SCAN, _SCAN_FILTER = partial(calls.scan, View.WHOLE), partial(calls.scan, View.FILTER)
 _PUT, _UPDATE = partial(calls.write, "put", 1), partial(calls.write, "update", 1)
 _BATCH_WRITE = partial(calls.write, "batch_write", 25)
 _TRANSACT_2 = partial(calls.write, "transact_write", 2)
+_PUT_INDEXED = partial(_PUT, has=Has.INDEXES)
 _SUSTAINED = partial(_PUT, has=Has.INDEXES | Has.STREAM | Has.RECOVERY, in_flight=64)
 
 # fmt: off
 ROWS = (
-    *_read("http.get", _GET, 1000, 100),
-    *_read("http.get_strong", partial(calls.read, "get_strong", 1), 1000),
+    *_read("http.get", _GET, 1000, 100, counted=_WITH_ROUTER),
+    *_read("http.get_alone", partial(_GET, in_flight=1), 200),
+    *_read("http.get_strong", _GET_STRONG, 1000),
+    *_read("http.get_strong_alone", partial(_GET_STRONG, in_flight=1), 200),
     *_read("http.batch_get", _BATCH_GET, 4000, 96),
     *_read("http.transact_get", partial(calls.read, "transact_get", 10), 1000),
     *_read("http.query_20", _QUERY_20, 4000),
@@ -97,10 +102,14 @@ ROWS = (
     *_read("http.scan_filter", _SCAN_FILTER, 10_000, 176, plyvel=floors.filter_in_leveldb),
     *_read("http.scan_projection", partial(calls.scan, View.PROJECTION), 10_000, 176),
     *_read("http.scan_count", partial(calls.scan, View.COUNT), 20_000, 528),
-    *_read("grpc.get", _GET, 200, 8),
+    *_read("grpc.get", _GET, 200, 8, counted=_WITH_ROUTER, grpcio=floors.empty_grpc_calls),
     *_read("grpc.batch_get", _BATCH_GET, 400),
     *_read("grpc.query_200", _QUERY_200, 400, 8),
-    *_read("pipeline.get", _GET, 400),
+    *_read("pipeline.get", _GET, 400, counted=_WITH_ROUTER),
+    *_read("pipeline_json.get", _GET, 400, counted=_WITH_ROUTER),
+    *_read("boto3.get", _GET, 100),
+    *_read("client.get", _GET, 200),
+    *_read("async_client.get", _GET, 400),
     *_read("partiql.get", _GET, 600, 64),
     *_read("partiql.batch_get", partial(calls.read, "batch_get", 25), 1000),
     *_read("partiql.query_200", _QUERY_200, 6000),
@@ -110,22 +119,26 @@ ROWS = (
     *_dax("dax.query_20", _QUERY_20, 200),
     *_dax("dax.scan", _SCAN, 400, 8),
     *_requests("http.get_records", calls.changes, 2000, 24, counts=(2000, 24)),
-    *_write("http.put", _PUT, 400, 12),
+    *_write("http.put", _PUT, 400, 12, counted=_WITH_ROUTER),
     *_write("http.put_alone", partial(_PUT, in_flight=1), 80),
     *_write("http.put_if", partial(calls.write, "put_if", 1), 300),
     *_write("http.update", _UPDATE, 400, 12),
     *_write("http.delete", partial(calls.write, "delete", 1), 300),
     *_write("http.batch_write", _BATCH_WRITE, 600, 12),
     *_write("http.transact_2", _TRANSACT_2, 240, 8),
+    *_write("http.transact_2_alone", partial(_TRANSACT_2, in_flight=1), 60),
     *_write("http.transact_20", partial(calls.write, "transact_write", 20), 320),
-    *_write("grpc.put", _PUT, 160, 4),
+    *_write("grpc.put", _PUT, 160, 4, counted=_WITH_ROUTER),
     *_write("grpc.update", _UPDATE, 200),
-    *_write("pipeline.put", _PUT, 200),
+    *_write("pipeline.put", _PUT, 200, counted=_WITH_ROUTER),
+    *_write("pipeline_json.put", _PUT, 200, counted=_WITH_ROUTER),
     *_write("partiql.update", _UPDATE, 300),
     *_write("partiql.transact_2", _TRANSACT_2, 240),
     *_write("dax.put", _PUT, 50),
     *_requests("http.query_index", calls.query_index, 600, counts=(2000, 0)),
     *_requests("http.update_indexed", partial(_UPDATE, has=Has.INDEXES), 200, 16, counts=(2000, 64), turns=8),
+    *_write("http.put_indexed", _PUT_INDEXED, 200),
+    *_write("http.put_indexed_alone", partial(_PUT_INDEXED, in_flight=1), 60),
     Row("http.search_vectors", jobs.vector_search, {"numpy": floors.nearest_by_numpy}, 5000, 24, 10),
     *_job("command.sql", jobs.sql, 10_000, 20, 3, DuckDB=floors.totals_by_duckdb),
     *_job("command.parquet", jobs.parquet, 3000, 0, 3, DuckDB=floors.parquet_by_duckdb),
@@ -146,6 +159,7 @@ ROWS = (
     Row("http.create_table", jobs.create_table, {POSTGRESQL: jobs.create_table}, 1, 3, 4),
     Row("http.idle", jobs.idle, {POSTGRESQL: jobs.idle}, 1, 1, 2),
     *_requests("http.put_sustained", _SUSTAINED, 2000, counts=(30_000, 0), turns=8),
+    *_requests("http.put_sustained_alone", partial(_SUSTAINED, in_flight=1), 500, counts=(30_000, 0), turns=8),
     *_job("http.restore", jobs.restore, 120_000, 0, 2, PostgreSQL=jobs.copy_in),
     *_job("http.restore", jobs.restore, 0, 20, 10, PostgreSQL=jobs.copy_in),
 )

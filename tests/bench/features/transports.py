@@ -105,9 +105,11 @@ class Grpc:
 class Pipeline(Grpc):
     """One call of gRPC for all requests. Those in flight travel in one message."""
 
+    _FIELD = "message"
+
     def ask(self, requests: Sequence[tuple[str, bytes]], in_flight: int) -> list[tuple[str, bytes]]:
         calls = [
-            dynamodb_pb2.PipelineCall(id=number, operation=operation, message=message)
+            dynamodb_pb2.PipelineCall(id=number, operation=operation, **{self._FIELD: message})
             for number, (operation, message) in enumerate(requests)
         ]
         unsent, answers = SimpleQueue(), {}
@@ -119,10 +121,22 @@ class Pipeline(Grpc):
                 while len(answers) <= some[-1].id:
                     for each in dynamodb_pb2.PipelineResponse.FromString(next(received)).answers:
                         assert not each.HasField("error"), each.error
-                        answers[each.id] = each.message
+                        answers[each.id] = getattr(each, self._FIELD)
         finally:
             unsent.put(None)
         return [(each.operation, answers[each.id]) for each in calls]
+
+
+class JsonPipeline(Pipeline):
+    """The same with AWS's JSON in place of messages, as the Python client sends it."""
+
+    _FIELD = "json"
+
+    def encode(self, operation: str, members: Members) -> tuple[str, bytes]:
+        return operation, msgspec.json.encode(members)
+
+    def decode(self, answer: tuple[str, bytes]) -> Members:
+        return msgspec.json.decode(answer[1])
 
 
 class Dax:

@@ -18,7 +18,6 @@ OTHER_PROGRAMS = {
     "tests.bench.vectors.embeddings",  # makes a benchmark's input
     "tests.bench.capacity.plot",  # draws a benchmark's output
     "tests.bench.baselines.fixed_reply",  # a server that benchmarks start
-    "tests.bench.baselines.bare_set",  # the same
     "tests.simulation.planning",  # decisions only, without seeds or faults
     "tests.simulation.raft.mutations",
     "tests.simulation.raft.replays",
