@@ -417,7 +417,7 @@ class Node:
                             extra={"group": pending.group},
                         )
 
-    def distrust_marks(self) -> None:
+    def distrust_intents(self) -> None:
         """Decide no transaction that was prepared before now. Its coordinator then prepares it anew."""
         self._context.recovered_us = self._context.wall_micros()
 

@@ -139,7 +139,7 @@ class StorageNodes:
     async def report_transactions(
         self, node: NodeRow, group: int
     ) -> control_pb2.ReportTransactionsResponse:
-        """Return the marks and decisions of a group that the node leads.
+        """Return the intents and decisions of a group that the node leads.
 
         Raises:
             NodeUnreachable: Not the leader, or no answer.

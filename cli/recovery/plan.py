@@ -134,10 +134,10 @@ def _emptied_groups(survey: Survey) -> Iterator[int]:
 
 
 def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]:
-    """Return the transactions whose marks and decisions may not fit together any more, with their keys.
+    """Return the transactions whose intents and decisions may not fit together any more, with their keys.
 
-    A decision is carried out only where its marks are left. Marks without a decision are cancelled, although the
-    decision may have been lost, or forgotten after a commit that was lost.
+    A decision is carried out only where its intents are left. Intents without a decision are cancelled, although
+    the decision may have been lost, or forgotten after a commit that was lost.
     """
     lost = [(hole.start, hole.end) for hole in plan.holes]
     lost += [(row.start, row.end) for row in plan.vanished]
@@ -145,7 +145,7 @@ def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]
         if copy.held.partition.group != CATALOG_GROUP:
             lost.append((copy.held.partition.start, copy.held.partition.end))
     keys: dict[bytes, set[bytes]] = {}
-    marked: dict[bytes, set[bytes]] = {}
+    intents: dict[bytes, set[bytes]] = {}
     decided: dict[bytes, set[bytes]] = {}
     for node_id, report in survey.disks.items():
         for each in report.transactions:
@@ -158,12 +158,12 @@ def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]
             # A survivor that has missed a split drops what it has of the child.
             end = best.held.partition.end if kept is None else kept.end
             if not each.is_decision:
-                marked.setdefault(each.id, set()).update(key for key in each.keys if key < end)
+                intents.setdefault(each.id, set()).update(key for key in each.keys if key < end)
             elif each.anchor < end:
                 decided[each.id] = set(each.keys)
     partial = {}
     for id_, known in sorted(keys.items()):
-        doubted = decided[id_] - marked.get(id_, set()) if id_ in decided else known
+        doubted = decided[id_] - intents.get(id_, set()) if id_ in decided else known
         if any(start <= key < end for key in doubted for start, end in lost):
             partial[id_] = known
     return partial

@@ -9,26 +9,26 @@
  */
 #define FENCE   1   /* A partition is fenced before it reports. */
 #define REPORT  2   /* A partition that is silent is not closed. */
-#define SURVEY  3   /* A partition that is lost is closed only if no mark names it. */
+#define SURVEY  3   /* A partition that is lost is closed only if no intent names it. */
 #define FLOOR   4   /* A primary partition that forgets what it has given up keeps a floor. */
 #define RECEIPT 5   /* Only a participant's own answer says that it has committed. */
-#define DRAIN   6   /* A last backup waits for the table's marks. */
+#define DRAIN   6   /* A last backup waits for the table's intents. */
 #ifndef WITHOUT
 #define WITHOUT 0
 #endif
 #define MAX(a, b) (a > b -> a : b)
 #define MIN(a, b) (a < b -> a : b)
 
-/* The participants. A mark's number is also its time; 0 is no mark. */
-byte mark[2], clock[2];
+/* The participants. An intent's number is also its time; 0 is no intent. */
+byte intent[2], clock[2];
 bool applied[2], deleting[2];
 /* The primary. `committed` says that its own part is done, `decision` that it still knows the participants. */
 bool committed, decision, given_up, fenced, lost, closed;
-byte marked, floor_time;
-/* The messages. Where they name a mark, they hold its number. */
+byte intent_time, floor_time;
+/* The messages. Where they name an intent, they hold its number. */
 bool DECIDE, FORGET, DONE[2];
 byte PREPARED[2], COMMIT[2], CANCEL[2], ASK[2];
-byte listed[2];   /* the marks that DECIDE names */
+byte listed[2];   /* the intents that DECIDE names */
 
 /* It has sent PREPARE to both participants. */
 active proctype router() {
@@ -41,12 +41,12 @@ end_forget: d_step { (DONE[0] || (WITHOUT == RECEIPT && deleting[0])) && DONE[1]
     fi
 }
 
-/* Only a decision that lists this very mark commits it. What is not decided now never will be. */
+/* Only a decision that lists this very intent commits it. What is not decided now never will be. */
 inline answer(p) {
     if
     :: decision && ASK[p] == listed[p] -> COMMIT[p] = ASK[p]
     :: decision && ASK[p] != listed[p] -> CANCEL[p] = ASK[p]
-    :: else -> given_up = true; marked = MAX(marked, ASK[p]); CANCEL[p] = ASK[p]
+    :: else -> given_up = true; intent_time = MAX(intent_time, ASK[p]); CANCEL[p] = ASK[p]
     fi
 }
 
@@ -61,22 +61,22 @@ end: do
     :: d_step { decision -> COMMIT[0] = listed[0]; COMMIT[1] = listed[1] }
     :: d_step { FORGET || (DONE[0] && DONE[1]) -> decision = false }
     /* The record of a given-up transaction expires. */
-    :: d_step { given_up -> floor_time = (WITHOUT == FLOOR -> 0 : MAX(floor_time, marked));
-                given_up = false; marked = 0 }
+    :: d_step { given_up -> floor_time = (WITHOUT == FLOOR -> 0 : MAX(floor_time, intent_time));
+                given_up = false; intent_time = 0 }
     :: lost = true
     od
 }
 
 proctype participant(bit p) {
 end: do
-    /* PREPARE arrives. A late copy makes a second mark. */
-    :: d_step { !mark[p] && clock[p] < 2 && !deleting[p] -> clock[p]++; mark[p] = clock[p]; PREPARED[p] = mark[p] }
-    :: d_step { mark[p] && COMMIT[p] == mark[p] -> assert(committed && !applied[p]); applied[p] = true; mark[p] = 0 }
-    :: d_step { COMMIT[p] && COMMIT[p] != mark[p] -> DONE[p] = true }
-    :: d_step { mark[p] && CANCEL[p] == mark[p] -> mark[p] = 0 }
-    /* The mark is old. If the catalog has no primary to ask, it is cancelled. */
-    :: d_step { mark[p] && !closed -> ASK[p] = mark[p] }
-    :: d_step { mark[p] && closed -> mark[p] = 0 }
+    /* PREPARE arrives. A late copy makes a second intent. */
+    :: d_step { !intent[p] && clock[p] < 2 && !deleting[p] -> clock[p]++; intent[p] = clock[p]; PREPARED[p] = intent[p] }
+    :: d_step { intent[p] && COMMIT[p] == intent[p] -> assert(committed && !applied[p]); applied[p] = true; intent[p] = 0 }
+    :: d_step { COMMIT[p] && COMMIT[p] != intent[p] -> DONE[p] = true }
+    :: d_step { intent[p] && CANCEL[p] == intent[p] -> intent[p] = 0 }
+    /* The intent is old. If the catalog has no primary to ask, it is cancelled. */
+    :: d_step { intent[p] && !closed -> ASK[p] = intent[p] }
+    :: d_step { intent[p] && closed -> intent[p] = 0 }
     od
 }
 
@@ -85,8 +85,8 @@ end: if
     :: d_step { !lost -> fenced = (WITHOUT != FENCE) }
 end_report: !lost && !decision
     :: lost;
-end_first: !mark[0] || WITHOUT == SURVEY;
-end_second: !mark[1] || WITHOUT == SURVEY
+end_first: !intent[0] || WITHOUT == SURVEY;
+end_second: !intent[1] || WITHOUT == SURVEY
     :: WITHOUT == REPORT
     fi;
     closed = true
@@ -95,12 +95,12 @@ end_second: !mark[1] || WITHOUT == SURVEY
 active proctype last_backup_of_a_participant() {
     bool has_part;
     deleting[0] = true;
-end: d_step { !mark[0] || WITHOUT == DRAIN -> has_part = applied[0] }
+end: d_step { !intent[0] || WITHOUT == DRAIN -> has_part = applied[0] }
     assert(has_part == committed)
 }
 
-/* Atomicity: from the decision on, each participant has done its part, or still has the mark to do it. */
-#define KEEPS(p) (applied[p] || mark[p] == listed[p])
+/* Atomicity: from the decision on, each participant has done its part, or still has the intent to do it. */
+#define KEEPS(p) (applied[p] || intent[p] == listed[p])
 init {
     atomic { run participant(0); run participant(1) }
 end: d_step { committed && !(KEEPS(0) && KEEPS(1)) -> assert(false) }

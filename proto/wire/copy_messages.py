@@ -79,7 +79,7 @@ class CopyReport(msgspec.Struct, array_like=True, tag=55, gc=False, frozen=True)
 
     Attributes:
         rules_version: The version of the rules in force.
-        is_final: Whether it is fenced, and has neither a mark nor a decision of a transaction. Its items then
+        is_final: Whether it is fenced, and has neither an intent nor a decision of a transaction. Its items then
             change no more, and no partition of another table needs to ask it for an outcome.
         timestamp: The time of its newest log entry, microseconds.
         position: The position of the newest record of its feed.

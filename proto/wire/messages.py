@@ -369,7 +369,7 @@ class Written(msgspec.Struct, array_like=True, tag=32, gc=False, frozen=True):
     """Answer to `Write`: committed and applied; one result per action. `feed_position` is the newest position of
     the partition's feed then, 0 if that is not known. Of a write with `each` there is a reason per action if some
     failed. `is_idle`: there was nothing to do, so a copy of the request that comes later may do it.
-    `timestamp` is that of the mark or the decision that a step of a transaction made; 0 if it is not known.
+    `timestamp` is that of the intent or the decision that a step of a transaction made; 0 if it is not known.
     A JOINT has the results of all its actions, and position and feed position of its `others` if they are known.
     """
 

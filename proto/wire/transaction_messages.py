@@ -5,12 +5,12 @@ its items. The partition of its smallest key is the *primary partition*: what is
 its *participants*.
 
     PREPARE   to the participants: conditions are checked, the outcome is kept beside the items, which nobody else
-              may change: a *mark*
+              may change: an *intent*
     DECIDE    to the primary, once all have prepared: its own actions are done, and that the participants are to do
               theirs is remembered, in one log entry. Without participants it is all there is
     TRY       to the primary, when a participant has refused: what would it have said?
     COMMIT    to the participants: what was prepared is done. They say so twice: once they have *received* it, and
-              nobody sees the items as they were any more, and once it is done. If a recovery has cost the mark,
+              nobody sees the items as they were any more, and once it is done. If a recovery has cost the intent,
               the answer is the refusal PART_LOST
     CANCEL    what was prepared is forgotten
     FORGET    to the primary, once all have done it
@@ -19,11 +19,11 @@ its *participants*.
     JOINT     to the primary, instead of all that, with the actions of all partitions. If they are in one shared
               group, one log entry does everything; else the answer is APART
 
-A transaction with a token has one more participant, the token's *home*. Its mark reserves the token, and its part
+A transaction with a token has one more participant, the token's *home*. Its intent reserves the token, and its part
 is to remember the token. It is never the primary.
 
-A decision is stamped later than all its marks, and every participant learns that time with COMMIT. So all parts of
-a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0016).
+A decision is stamped later than all its intents, and every participant learns that time with COMMIT. So all parts
+of a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0016).
 
 Every step may be repeated, late, or come from several coordinators at once: docs/decisions/0009 says why.
 docs/testing/transactions.pml is a model of the protocol.
@@ -55,14 +55,14 @@ REPEATED: Final = 2
 APART: Final = 3
 TransactionOutcome: TypeAlias = Literal[0, 1, 2, 3]
 """What is known of a transaction. REPEATED: the same request was done before under its token. APART: this
-copy of a JOINT was not done, and the transaction needs marks."""
+copy of a JOINT was not done, and the transaction needs intents."""
 
 DONE_BEFORE: Final = "TransactionDoneBefore"
 """The code of a participant's refusal: the same request was done under its token. The participant is the token's
 home, or its table had the primary in another cluster. Clients never see the code."""
 
 PART_LOST: Final = "TransactionPartLost"
-"""The code with which a participant refuses COMMIT: its mark is gone, and it cannot show that it has done its part.
+"""The code with which a participant refuses COMMIT: its intent is gone, and it cannot show that its part is done.
 That happens only after `quorate recover`. Clients never see the code."""
 
 NOT_WHOLE: Final = b"not done in full"
@@ -77,11 +77,11 @@ class Participant(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """What a transaction has prepared in one partition.
 
     Attributes:
-        mark: Number of the mark.
+        intent: Number of the intent.
         keys: Keyspace keys of the items: they say where the partition is, also when it was split meanwhile.
     """
 
-    mark: int
+    intent: int
     keys: list[bytes]
 
 
@@ -92,35 +92,35 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         kind: Which step it is.
         transaction: The unique id, 16 bytes: 8 of its router, then 8 that count up.
         keys: Keyspace keys of its items in this partition, for steps without actions.
-        mark: The mark that is meant; 0: any (CANCEL).
+        intent: The intent that is meant; 0: any (CANCEL).
         primary: Smallest key of the transaction.
         token: The key under which primary and home remember that it was done: 16 bytes made of the client's token,
             if any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
             A storage node's CANCEL or FORGET may have `NOT_WHOLE` here, which the partition then remembers.
         participants: All participants (DECIDE).
-        timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the
-            primary's floor (CANCEL); 0: not known. The partition's further entries are later.
-        oldest_mark_us: The time of the oldest mark (DECIDE). 0: not known.
+        timestamp: The time of the newest intent (DECIDE), of the decision (COMMIT), of the asker's intent (ASK), or
+            the primary's floor (CANCEL); 0: not known. The partition's further entries are later.
+        oldest_intent_us: The time of the oldest intent (DECIDE). 0: not known.
     """
 
     kind: StepKind
     transaction: bytes = b""
     keys: list[bytes] = []
-    mark: int = 0
+    intent: int = 0
     primary: bytes = b""
     token: bytes = b""
     digest: bytes = b""
     participants: list[Participant] = []
     timestamp: int = 0
-    oldest_mark_us: int = 0
+    oldest_intent_us: int = 0
 
 
 class TransactionAt(msgspec.Struct, array_like=True, tag=38, gc=False, frozen=True):
     """Answer to a step that finds the transaction in another state than it was sent for; nothing was done by it.
 
     `participants` are those of `transaction` that may still have to do what was decided at `timestamp`. With
-    CANCELLED, a `timestamp` is the primary's floor: it decides only transactions whose marks are all later.
+    CANCELLED, a `timestamp` is the primary's floor: it decides only transactions whose intents are all later.
     """
 
     id: int
@@ -133,7 +133,7 @@ class TransactionAt(msgspec.Struct, array_like=True, tag=38, gc=False, frozen=Tr
 class StepReceived(msgspec.Struct, array_like=True, tag=49, gc=False, frozen=True):
     """An early answer to COMMIT or CANCEL, which may precede the final one.
 
-    From now on nobody meets the mark, nor sees items as they were before a commit.
+    From now on nobody meets the intent, nor sees items as they were before a commit.
     """
 
     id: int

@@ -83,7 +83,7 @@ def ask_partition(
         ):
             done(entry, group, None)
         else:
-            # The catalog does not answer, or the table has left this region. Its partitions may still have marks,
+            # The catalog does not answer, or the table has left this region. Its partitions may still have intents,
             # so the primary partition must not be told to forget its decision.
             done(entry, group, OutcomeUnknown(0, "the partition cannot be found"))
 

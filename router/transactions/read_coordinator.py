@@ -33,11 +33,11 @@ from runtime.cluster.timeline import Cause, Timeline, timed
 
 PAUSES_S: Final = (0.001, 0.003, 0.006, 0.012, 0.025)
 """The delays before successive retries. A write transaction finishes within some milliseconds."""
-MARKED_PAUSES_S: Final = (*PAUSES_S, 0.05, 0.1, 0.15, 0.2)
-"""The delays before retries while an item is marked by a transaction.
+INTENT_PAUSES_S: Final = (*PAUSES_S, 0.05, 0.1, 0.15, 0.2)
+"""The delays before retries while an item has a transaction's intent.
 
-A transaction is acknowledged before its marks are gone. On a slow disk its own client would otherwise conflict with
-it.
+A transaction is acknowledged before its intents are gone. On a slow disk its own client would otherwise conflict
+with it.
 """
 CONFLICT: Final = "Transaction is ongoing for the item"
 
@@ -216,7 +216,7 @@ class ReadTransaction:
             if version == CHANGING
         ]
         if changing:
-            self._try_again(changing, MARKED_PAUSES_S)
+            self._try_again(changing, INTENT_PAUSES_S)
         elif len(self._members) == 1:
             self._end()
         else:

@@ -12,7 +12,7 @@ from router.transactions.partition_requests import OnPartition
 
 
 class Telling:
-    """Sends the steps that end marks, until all partitions have done them.
+    """Sends the steps that end intents, until all partitions have done them.
 
     This is a class because closures within `WriteTransaction._tell` that call each other would form a cycle. It
     would keep the whole request alive until a garbage collection, which pauses the router.
@@ -75,7 +75,7 @@ class Telling:
         if isinstance(answer, StepReceived):
             if entry.global_indexes:
                 return  # what reads of those wait for is known when it is done
-        elif isinstance(answer, WrongPartition):  # it was split, and the mark with it
+        elif isinstance(answer, WrongPartition):  # it was split, and the intent with it
             parts: dict[int, list[bytes]] = {}
             for key in step.keys:
                 parts.setdefault(entry.group_of(key), []).append(key)

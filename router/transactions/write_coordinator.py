@@ -78,7 +78,7 @@ from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 CLEAN_UP_S: Final = 2.0
-"""How long the router tries to release marks. After that their partitions do it by themselves."""
+"""How long the router tries to release intents. After that their partitions do it by themselves."""
 ATTEMPTS_MAX: Final = 8
 
 _TOP_LEVEL: Final = frozenset(
@@ -223,7 +223,7 @@ class WriteTransaction:
     def _with_actions(self, member: Member, kind: StepKind) -> Write:
         participants, newest_us, oldest_us = [], 0, 0
         if kind == DECIDE and (others := self._members[1:]):
-            participants = [Participant(other.mark, other.keys) for other in others]
+            participants = [Participant(other.intent, other.keys) for other in others]
             times = [other.timestamp for other in others]
             newest_us, oldest_us = max(times), min(times)
         step = TransactionStep(
@@ -234,7 +234,7 @@ class WriteTransaction:
             digest=self._digest,
             participants=participants,
             timestamp=newest_us,
-            oldest_mark_us=oldest_us,
+            oldest_intent_us=oldest_us,
         )
         parts = None
         if kind == JOINT:
@@ -359,7 +359,7 @@ class WriteTransaction:
         members, client = self._members, self._client
         answer = members[0].answer
         if isinstance(answer, TransactionAt) and answer.outcome == APART:
-            # Probe: a transaction that was sent as one entry begins anew with marks.
+            # Probe: a transaction that was sent as one entry begins anew with intents.
             self._may_join = False
             self._cluster.joint.note_apart(client, self._groups())
         if not isinstance(answer, Written | Refused):
@@ -382,7 +382,7 @@ class WriteTransaction:
     def _learn_positions(self, members: Sequence[Member], then: Callable[[bool], None]) -> None:
         """Let eventual reads through this router see all that these partitions have done.
 
-        Each says its position when it is told to commit a mark that it never had.
+        Each says its position when it is told to commit an intent that it never had.
         """
         unknown = self._client.next_request_id()
         steps = [(each.entry, TransactionStep(COMMIT, unknown, each.keys)) for each in members]
@@ -524,8 +524,8 @@ class WriteTransaction:
         self._step(primary.entry, question, told, self._deadline)
 
     def _commit_at(self, timestamp: int) -> None:
-        marks = [(each.entry, Participant(each.mark, each.keys)) for each in self._members[1:]]
-        self._tell_participants(self._transaction, timestamp, marks, self._end_if_seen)
+        intents = [(each.entry, Participant(each.intent, each.keys)) for each in self._members[1:]]
+        self._tell_participants(self._transaction, timestamp, intents, self._end_if_seen)
 
     def _end_if_seen(self, has_all: bool) -> None:
         if has_all:
@@ -558,7 +558,10 @@ class WriteTransaction:
                 self._step(primary.entry, forget, _ignore, self._services.now() + CLEAN_UP_S)
 
         steps = [
-            (entry, TransactionStep(COMMIT, transaction, each.keys, each.mark, timestamp=timestamp))
+            (
+                entry,
+                TransactionStep(COMMIT, transaction, each.keys, each.intent, timestamp=timestamp),
+            )
             for entry, each in participants
         ]
         self._tell(steps, then, done, self._deadline)
@@ -570,7 +573,7 @@ class WriteTransaction:
         done: Callable[[], None],
         deadline: float,
     ) -> None:
-        """Send steps that end marks.
+        """Send steps that end intents.
 
         Args:
             steps: The steps, with their tables.
@@ -618,20 +621,20 @@ class WriteTransaction:
             told(True)
 
     def _cancel(self, then: Callable[[], None]) -> None:
-        """Release all marks, then continue. A mark that may exist unconfirmed is released without waiting."""
+        """Release all intents, then continue. An intent that may exist unconfirmed is released without waiting."""
         deadline = self._services.now() + CLEAN_UP_S
-        marked, refusal = [], self._members[0].answer
+        with_intents, refusal = [], self._members[0].answer
         floor = refusal.timestamp if isinstance(refusal, TransactionAt) else 0
         for member in self._members[1:]:
             step = TransactionStep(
-                CANCEL, self._transaction, member.keys, member.mark, timestamp=floor
+                CANCEL, self._transaction, member.keys, member.intent, timestamp=floor
             )
             if isinstance(member.answer, Written):
-                marked.append((member.entry, step))
+                with_intents.append((member.entry, step))
             elif isinstance(member.answer, OutcomeUnknown):
                 self._step(member.entry, step, _ignore, deadline)
-        if marked:
-            self._tell(marked, lambda _: then(), lambda: None, deadline)
+        if with_intents:
+            self._tell(with_intents, lambda _: then(), lambda: None, deadline)
         else:
             then()
 

@@ -88,13 +88,13 @@ class Member:
     answer: Answer | None = None
 
     @property
-    def mark(self) -> int:
-        """The number of its mark; 0 as long as none is known."""
+    def intent(self) -> int:
+        """The number of its intent; 0 as long as none is known."""
         return self.answer.position if isinstance(self.answer, Written) else 0
 
     @property
     def timestamp(self) -> int:
-        """The time of its mark or its decision; 0 as long as none is known."""
+        """The time of its intent or its decision; 0 as long as none is known."""
         return self.answer.timestamp if isinstance(self.answer, Written) else 0
 
 

@@ -99,7 +99,7 @@ def _fence(table: TableDescription) -> Fence:
     if strong is not None and (table.is_remote or table.is_loading or strong.phase == "ENDED"):
         return HIDDEN
     if table.status == "DELETING" and table.is_fenced and table.key_refusal:
-        return HIDDEN  # its marks cannot be committed, so its shards must close without them
+        return HIDDEN  # its intents cannot be committed, so its shards must close without them
     if table.quarantine is not None:
         return FENCED
     return FENCED if table.is_fenced else NO_FENCE

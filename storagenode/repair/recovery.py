@@ -114,8 +114,8 @@ class Recovery:
         async with self._lock:
             self._hold_deletions()
             self._given_up.add(node_ids)
-            # The next survey shows the operator all decisions that may list a lost mark, so no more may follow.
-            self._node.distrust_marks()
+            # The next survey shows the operator all decisions that may list a lost intent, so no more may follow.
+            self._node.distrust_intents()
             # A partition that has left a shared group needs that group's log until its next checkpoint.
             await self._checkpoints.take()
             await self._node.durable()

@@ -48,7 +48,7 @@ class ReplicaContext:
         disk_waits: Where reads wait for the disk.
         write_turns: Keeps one table's writes from holding up those of others.
         failures: Logs and counts the requests that meet a bug.
-        recovered_us: When `quorate recover` last gave up disks here. Marks from before may have been on those.
+        recovered_us: When `quorate recover` last gave up disks here. Intents from before may have been on those.
     """
 
     environment: Environment

@@ -67,7 +67,7 @@ class Load:
         passed_reads: Approximate total of reads served beyond the mark, because limits are not enforced.
         passed_writes: Approximate total of writes taken beyond the mark.
         throttled_writes: Total writes refused because a global index was too far behind.
-        conflicts: Total writes, and parts of transactions, refused because an item had a mark.
+        conflicts: Total writes, and parts of transactions, refused because an item had an intent.
         joint_transactions: Total transactions over several partitions, with their primary here, that were one
             entry.
         refused_s: Reads and writes that were refused, per second, as of the last call of `rates`.

@@ -98,7 +98,7 @@ class Replica:
         timestamp: Highest hybrid logical timestamp applied, microseconds.
         sources: What an index's partition remembers of the partitions of its table, by group.
         pacing: Spaces out the batches of those sources.
-        transactions: Marks and decisions of transactions; `deciding` is the leader's view of them.
+        transactions: Intents and decisions of transactions; `deciding` is the leader's view of them.
         deletions: When a key was last deleted, for each of 256 buckets of keys. Transactional reads compare it.
         tally: Counts the tombstones that it keeps for other regions.
         past_splits: Parts of the range that went to other partitions.

@@ -58,7 +58,7 @@ def lower_and_upper(
     """Return the states of both parts after a split.
 
     Args:
-        before: The state of the whole partition, with the counters and marks of the lower part already.
+        before: The state of the whole partition, with the counters and intents of the lower part already.
         split: The split.
         transactions: The transaction state of the upper part.
         group: The group of the whole partition.

@@ -39,11 +39,11 @@ EACH: Final = WriteKind(is_of_client=True, is_throttled=True, yields_to_indexes=
 PREPARE: Final = WriteKind(
     is_of_client=True, is_throttled=True, yields_to_indexes=True, has_parts=True
 )
-"""The step that marks the items of a transaction's participant."""
+"""The step that puts an intent on the items of a transaction's participant."""
 DECISION: Final = WriteKind(is_of_client=True, yields_to_indexes=True, has_parts=True)
 """The steps DECIDE and TRY, at a transaction's primary partition."""
 LATER_STEP: Final = WriteKind(is_of_client=True, has_parts=True)
-"""Any other step. It yields to nothing, since marked items may wait for it."""
+"""Any other step. It yields to nothing, since items with intents may wait for it."""
 JOINT: Final = WriteKind(is_of_client=True, has_parts=True)
 """A whole transaction over partitions of one group. Where one of them cannot take it, it is done in steps."""
 EXPIRY: Final = WriteKind()

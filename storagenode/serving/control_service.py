@@ -40,9 +40,9 @@ from storagenode.workers.global_indexes.pieces import NotComparable
 log = logging.getLogger(__name__)
 
 DIGEST_TIMEOUT_S = 2.0
-MARKS_POLL_S = 0.02
-MARKS_POLLS_MAX = 100
-"""How often a call looks whether marks have ended. Together that is well below the admin's timeout."""
+INTENTS_POLL_S = 0.02
+INTENTS_POLLS_MAX = 100
+"""How often a call looks whether intents have ended. Together that is well below the admin's timeout."""
 COMPARISON_S_MAX = 6 * 3600.0
 
 
@@ -156,7 +156,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         if replica is None or request.group == CATALOG_GROUP:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"no replica of group {request.group}")
         assert replica is not None
-        if not await _outlast_marks(replica, rules):
+        if not await _outlast_intents(replica, rules):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "a transaction may still write")
         if not await _outcome(partial(replica.configure_rules, rules)):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not the leader")
@@ -165,7 +165,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
     async def ReportTransactions(  # noqa: N802
         self, request: control_pb2.ReportTransactionsRequest, context: Any
     ) -> control_pb2.ReportTransactionsResponse:
-        """Report a partition's marks and decisions once it is sure to be led here. A deposed leader lacks some."""
+        """Report a partition's intents and decisions once it is surely led here. A deposed leader lacks some."""
         replica = self._node.replicas.get(GroupId(request.group))
         leadership = None if replica is None else replica.leadership
         if (
@@ -530,25 +530,25 @@ class GrpcEntryDigests:
                 raise NotComparable(f"{error.code().name}: {error.details()}") from error
 
 
-async def _outlast_marks(replica: Replica, rules: TableRules) -> bool:
-    """Wait for the marks that must end before new rules close a stream's shard; return whether they have.
+async def _outlast_intents(replica: Replica, rules: TableRules) -> bool:
+    """Wait for the intents that must end before new rules close a stream's shard; return whether they have.
 
-    A mark may be part of an acknowledged transaction, whose record needs the shard. Later marks do not count, since
-    their transactions overlap the stream's end, and a busy table always has some. They do count if the table is
-    being deleted. None can slip in then, because rules come before the writes of the next entry.
+    An intent may be part of an acknowledged transaction, whose record needs the shard. Later intents do not count,
+    since their transactions overlap the stream's end, and a busy table always has some. They do count if the table
+    is being deleted. None can slip in then, because rules come before the writes of the next entry.
 
-    Rules that hide a partition never wait: it has been drained, or its marks are given up with it.
+    Rules that hide a partition never wait: it has been drained, or its intents are given up with it.
     """
     leadership = replica.leadership
     if leadership is None or rules.fence >= HIDDEN or not ends_stream(replica.feed, rules):
         return True
     awaited = set(leadership.transactions.locked.values())
-    for _ in range(MARKS_POLLS_MAX):
-        marked = set(leadership.transactions.locked.values())
-        awaited = marked if rules.is_closing else awaited & marked
+    for _ in range(INTENTS_POLLS_MAX):
+        with_intents = set(leadership.transactions.locked.values())
+        awaited = with_intents if rules.is_closing else awaited & with_intents
         if not awaited:
             return True
-        await asyncio.sleep(MARKS_POLL_S)
+        await asyncio.sleep(INTENTS_POLL_S)
         if replica.leadership is not leadership:
             break
     return False

@@ -216,11 +216,11 @@ class Reports:
 def open_transactions(
     replica: Replica, *, with_keys: bool
 ) -> Iterator[control_pb2.OpenTransaction]:
-    """Yield the marks and the decisions that a replica has applied."""
+    """Yield the intents and the decisions that a replica has applied."""
     make = partial(control_pb2.OpenTransaction, group=replica.group_id)
-    for mark in replica.transactions.prepared.values():
-        keys = [action.key for action in mark.actions if with_keys]
-        yield make(id=mark.transaction, anchor=mark.primary, keys=keys)
+    for intent in replica.transactions.prepared.values():
+        keys = [action.key for action in intent.actions if with_keys]
+        yield make(id=intent.transaction, anchor=intent.primary, keys=keys)
     for decision in replica.transactions.decided.values():
         keys = [key for each in decision.participants if with_keys for key in each.keys]
         yield make(id=decision.transaction, anchor=decision.primary, is_decision=True, keys=keys)

@@ -8,7 +8,7 @@ Only routers are refused, and only what they begin: a write that is known alread
 that may be decided already is, too. What the system does by itself, expiry and the upkeep of indexes, is not
 counted. Nor are the writes of a bulk put, or tokens at their homes.
 A transaction that would be one entry falls back to the protocol with
-marks if one of its participants is at its limit: that protocol then refuses it.
+intents if one of its participants is at its limit: that protocol then refuses it.
 """
 
 from collections.abc import Callable

@@ -1,7 +1,7 @@
 """The part of a partition's replicated state that belongs to transactions, and what log entries do to it.
 
-    Prepared     a mark: what a transaction will do here if it is committed; nobody else changes its items
-    Released     the mark is gone: what was prepared is done by the same entry, or never will be
+    Prepared     an intent: what a transaction will do here if it is committed; nobody else changes its items
+    Released     the intent is gone: what was prepared is done by the same entry, or never will be
     Decided      (primary) it is committed; the participants may still have to do their parts
     Forgotten    (primary) they have
     GivenUp      (primary) neither it nor any older one of its router is ever decided here from now on
@@ -30,13 +30,13 @@ DIGEST_SIZE: Final = 16
 GIVEN_UP_MAX: Final = 1_000
 """Routers whose `GivenUp` a partition keeps. Beyond that, the oldest record goes into `Transactions.floor_us`."""
 DOUBT_US: Final = 600_000_000
-"""How long after a recovery a partition expects decisions about marks that it has lost. A request lasts seconds."""
+"""How long after a recovery a partition expects decisions about its lost intents. A request lasts seconds."""
 RECENT_TOKENS_MAX: Final = 5_000
 """Tokens that a leader notes for a copy, which asks several times a second. With more it gives the notes up."""
 
 
 class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
-    """A mark: what a prepared transaction will do in this partition if it is committed.
+    """An intent: what a prepared transaction will do in this partition if it is committed.
 
     Attributes:
         transaction: The transaction's id.
@@ -46,8 +46,8 @@ class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
         actions: What is to be done: unconditional puts and deletes; checks stand for items that stay as they are.
         results: The results that the coordinator was given.
         local_indexes: The table's local indexes.
-        mark: The mark's number: the index of the log entry that made it. Of two marks of one transaction, only the
-            one that its coordinator knows counts.
+        intent: The intent's number: the index of the log entry that made it. Of two intents of one transaction,
+            only the one that its coordinator knows counts.
         timestamp: The time of that entry. The decision is later.
     """
 
@@ -58,12 +58,12 @@ class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     actions: list[Action]
     results: list[ActionResult]
     local_indexes: list[LocalIndexRule] = []
-    mark: int = 0
+    intent: int = 0
     timestamp: int = 0
 
 
 class Released(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
-    """A transaction's mark is gone."""
+    """A transaction's intent is gone."""
 
     transaction: bytes
 
@@ -89,7 +89,7 @@ class Forgotten(msgspec.Struct, array_like=True, tag=4, gc=False, frozen=True):
 class Remembered(msgspec.Struct, array_like=True, tag=5, gc=False, frozen=True):
     """The request with this digest was done under a token. `primary` is its smallest key, or that of the home.
 
-    A *receipt* has the same form, and says how a mark has ended (`receipt_token`).
+    A *receipt* has the same form, and says how an intent has ended (`receipt_token`).
     """
 
     token: bytes
@@ -111,12 +111,12 @@ class GivenUp(msgspec.Struct, array_like=True, tag=7, gc=False, frozen=True):
     Attributes:
         transaction: The transaction's id.
         generation: That of tokens when it was made.
-        marked_us: The time of the newest mark that may have been released because of this record.
+        intent_us: The time of the newest intent that may have been released because of this record.
     """
 
     transaction: bytes
     generation: int = 0
-    marked_us: int = 0
+    intent_us: int = 0
 
 
 TransactionChange: TypeAlias = (
@@ -153,15 +153,15 @@ class Transactions:
     """A partition's transaction state in memory: as applied on a replica, or after all proposals on a leader.
 
     Attributes:
-        prepared: Marks by transaction.
-        prepared_bytes: The approximate size of the marks.
+        prepared: Intents by transaction.
+        prepared_bytes: The approximate size of the intents.
         decided: Committed transactions whose participants may not all have done their parts.
-        locked: Keys of all items that marks are on, and their transactions.
+        locked: Keys of all items that intents are on, and their transactions.
         changing: The locked keys that will be changed, not only checked.
         generation: The generation in which tokens are remembered now.
         given_up: Newest transaction of each router that was given up here, the oldest record first.
-        floor_us: A mark of this time or an earlier one may have been released because of a record that is gone.
-        doubted_us: The times between which a decision may list a mark that a recovery has lost here.
+        floor_us: An intent of this time or an earlier one may have been released because of a record that is gone.
+        doubted_us: The times between which a decision may list an intent that a recovery has lost here.
         recent_tokens: None unless a copy of the table has asked this replica for its tokens. It is not replicated.
     """
 
@@ -182,7 +182,7 @@ class Transactions:
         self.doubted_us = state.doubted_us
         self.recent_tokens: RecentTokens | None = None
         for each in state.prepared:
-            self._mark(each)
+            self._add_intent(each)
 
     def __bool__(self) -> bool:
         return bool(self.prepared or self.decided)
@@ -204,25 +204,25 @@ class Transactions:
         return max(self.doubted_us[1] - DOUBT_US, 0)
 
     def may_have_lost(self, decided_us: int, now_us: int) -> bool:
-        """Whether a recovery may have cost the mark of a transaction that was decided then; 0: at an unknown time.
+        """Whether a recovery may have cost the intent of a transaction decided then; 0: at an unknown time.
 
-        A decision is later than its marks. Its stamp may lie in the future, but it was not made there.
+        A decision is later than its intents. Its stamp may lie in the future, but it was not made there.
         """
         since, until = self.doubted_us
         return not 0 < decided_us <= since and min(decided_us or now_us, now_us) <= until
 
-    def is_given_up(self, transaction: bytes, marked_us: int = 0) -> bool:
-        """Whether a record forbids deciding a transaction here, and covers a mark of the time `marked_us`."""
+    def is_given_up(self, transaction: bytes, intent_us: int = 0) -> bool:
+        """Whether a record forbids deciding a transaction here, and covers an intent of the time `intent_us`."""
         known = self.given_up.get(router_of(transaction))
         return (
-            known is not None and transaction <= known.transaction and marked_us <= known.marked_us
+            known is not None and transaction <= known.transaction and intent_us <= known.intent_us
         )
 
     def closed_us(self, timestamp: int) -> int:
         """Return the time up to which no more changes can arrive, after an entry with this `timestamp`.
 
-        Later entries have later times. But a mark's changes count from its decision, which is only known to be
-        later than the mark.
+        Later entries have later times. But an intent's changes count from its decision, which is only known to be
+        later than the intent.
         """
         return min([timestamp, *(each.timestamp for each in self.prepared.values())])
 
@@ -244,7 +244,7 @@ class Transactions:
         """Apply an entry's changes.
 
         Args:
-            changes: What the entry does to marks and decisions, in order.
+            changes: What the entry does to intents and decisions, in order.
             index: The index of the log entry.
             timestamp: The time of the log entry.
 
@@ -262,7 +262,9 @@ class Transactions:
                         if len(self.recent_tokens.added) > RECENT_TOKENS_MAX:
                             self.recent_tokens = None
                 case Prepared():
-                    self._mark(msgspec.structs.replace(change, mark=index, timestamp=timestamp))
+                    self._add_intent(
+                        msgspec.structs.replace(change, intent=index, timestamp=timestamp)
+                    )
                 case Released():
                     self._release(change.transaction)
                 case Decided():
@@ -279,7 +281,7 @@ class Transactions:
     def divide(self, end: bytes) -> TransactionState:
         """Remove and return the state for items from `end` on, which a split moves to another partition.
 
-        A mark on items of both partitions stays on both, under the same number: participants are known by their
+        An intent on items of both partitions stays on both, under the same number: participants are known by their
         keys.
         Decisions go with the primary's key. Both keep what was given up.
         """
@@ -288,12 +290,12 @@ class Transactions:
             theirs = [action for action in each.actions if action.key >= end]
             if not theirs:
                 continue
-            # Probe: a split hands a mark to its child.
+            # Probe: a split hands an intent to its child.
             ours = [action for action in each.actions if action.key < end]
             upper.append(msgspec.structs.replace(each, actions=theirs))
             self._release(each.transaction)
             if ours:
-                self._mark(msgspec.structs.replace(each, actions=ours))
+                self._add_intent(msgspec.structs.replace(each, actions=ours))
         decided = [each for each in self.decided.values() if each.primary >= end]
         for decision in decided:
             # Probe: a split hands a decision to its child.
@@ -306,13 +308,13 @@ class Transactions:
         self.given_up[router] = GivenUp(
             max(known.transaction, change.transaction),
             self.generation,
-            max(known.marked_us, change.marked_us),
+            max(known.intent_us, change.intent_us),
         )
         while len(self.given_up) > GIVEN_UP_MAX:
             oldest = self.given_up.pop(next(iter(self.given_up)))
-            self.floor_us = max(self.floor_us, oldest.marked_us)
+            self.floor_us = max(self.floor_us, oldest.intent_us)
 
-    def _mark(self, prepared: Prepared) -> None:
+    def _add_intent(self, prepared: Prepared) -> None:
         self._release(prepared.transaction)
         self.prepared[prepared.transaction] = prepared
         self.prepared_bytes += size_of((prepared,))
@@ -336,9 +338,9 @@ def router_of(transaction: bytes) -> bytes:
     return transaction[:8]
 
 
-def receipt_token(transaction: bytes, mark: int) -> bytes:
-    """Return the token under which a participant remembers how one of its marks has ended."""
-    return blake2b(b"%b%d" % (transaction, mark), digest_size=16, person=b"receipt").digest()
+def receipt_token(transaction: bytes, intent: int) -> bytes:
+    """Return the token under which a participant remembers how one of its intents has ended."""
+    return blake2b(b"%b%d" % (transaction, intent), digest_size=16, person=b"receipt").digest()
 
 
 def size_of(changes: Sequence[TransactionChange]) -> int:

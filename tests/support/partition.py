@@ -418,7 +418,7 @@ class Partitions(Host):
             self.lead(row.group, state)
 
     def split(self, group, at, child_group):
-        """Split a partition by a log entry: the child takes the keys from `at` on, with their marks."""
+        """Split a partition by a log entry: the child takes the keys from `at` on, with their intents."""
         parent = self.replicas[group]
         child = Child(child_group, at, parent.end, parent.epoch + 1, [(1, "n1")])
         tally = Tally(at, bool(parent.index_sizes))
@@ -483,7 +483,7 @@ class Partitions(Host):
             on_answer(answer)
 
     def route(self, group):
-        """No leader is known, so transactions go the way with marks."""
+        """No leader is known, so transactions go the way with intents."""
 
     def call_later(self, delay_s, function):
         """At once: nothing else is going on."""

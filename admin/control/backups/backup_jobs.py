@@ -230,7 +230,7 @@ class BackupJobs:
         try:
             await self._partitions.end_writes(table)
         except NotYet:
-            # A mark cannot be committed without the table's key.
+            # An intent cannot be committed without the table's key.
             if self._is_key_given_up(table.table_id, job.created_ms):
                 args = {**job.args, _LAST_BACKUP: ""}
                 await self._catalog.write(

@@ -1,13 +1,13 @@
 """Finds out when a table's partition may be closed without harm to the transactions of other tables.
 
-A participant that finds no partition under its primary's key cancels its mark. So a partition may lose
+A participant that finds no partition under its primary's key cancels its intent. So a partition may lose
 its row only when nobody can need a decision of it, now or later. There are two proofs of that:
 
     final   a fence is in its log, and its leader has then reported that it holds no decision
-    lost    it has no majority that could decide anything, and all other leaders report no mark that names it
+    lost    it has no majority that could decide anything, and all other leaders report no intent that names it
 
-Silence proves neither. The partition's own marks do not count, since its items go with it. Whoever keeps the items
-waits for `marks` first. docs/decisions/0009 has the reasons.
+Silence proves neither. The partition's own intents do not count, since its items go with it. Whoever keeps the
+items waits for `intents` first. docs/decisions/0009 has the reasons.
 """
 
 import asyncio
@@ -47,19 +47,19 @@ class Endings:
             kept |= await self._why_needed(lost)
         return {group: reason for group, reason in kept.items() if reason}
 
-    async def marks(self, rows: Sequence[PartitionRow]) -> list[control_pb2.OpenTransaction]:
-        """Return the marks in these partitions.
+    async def intents(self, rows: Sequence[PartitionRow]) -> list[control_pb2.OpenTransaction]:
+        """Return the intents in these partitions.
 
         Raises:
             NotYet: A partition does not report.
         """
         statuses = await self._statuses(rows)
-        marks = []
+        intents = []
         for report in await asyncio.gather(*(self._report(row, statuses) for row in rows)):
             if isinstance(report, str):
                 raise NotYet(report)
-            marks += [each for each in report.transactions if not each.is_decision]
-        return marks
+            intents += [each for each in report.transactions if not each.is_decision]
+        return intents
 
     async def _why_not_final(self, row: PartitionRow, statuses: _Statuses, fence: Fence) -> str:
         version = LAST_VERSION
@@ -91,12 +91,12 @@ class Endings:
         tables = view.tables_by_id.keys() - {lost[0].table_id}
         others = (row for row in view.groups() if row.table_id in tables and not row.index)
         try:
-            marks = await self.marks(list(filter(PartitionOwners(view).is_in_service, others)))
+            intents = await self.intents(list(filter(PartitionOwners(view).is_in_service, others)))
         except NotYet as error:
             return {row.group: f"group {row.group} is lost, and {error}" for row in lost}
         return {
             row.group: f"group {row.group} is lost with open transactions: run `quorate recover`"
-            if any(row.start <= each.anchor < row.end for each in marks)
+            if any(row.start <= each.anchor < row.end for each in intents)
             else ""
             for row in lost
         }

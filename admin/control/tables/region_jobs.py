@@ -71,13 +71,13 @@ class _Memory:
         progress_at: When the job last made progress, in Unix seconds.
         progress: Of the slowest member's repair from this region.
         rules_version: The rules that all partitions are known to have.
-        marked: The transactions that have been open since the replica was asked to leave.
+        unended: The transactions that have been open since the replica was asked to leave.
     """
 
     progress_at: float
     progress: float = 0.0
     rules_version: int = 0
-    marked: set[bytes] | None = None
+    unended: set[bytes] | None = None
 
 
 class RegionJobs:
@@ -266,9 +266,9 @@ class RegionJobs:
     async def _begin_handover(self, table: TableDescription, order: Order, memory: _Memory) -> None:
         """Request the repair that takes this replica's last writes to the others."""
         # A transaction is acknowledged before all of it is written. A table that stays may always have newer ones.
-        marked = await self._partitions.marked(table.table_id)
-        memory.marked = marked if memory.marked is None else marked & memory.marked
-        if memory.marked:
+        unended = await self._partitions.with_intents(table.table_id)
+        memory.unended = unended if memory.unended is None else unended & memory.unended
+        if memory.unended:
             raise Waits("transactions may still write")
         changed = with_handover_requested(table, order.cause, self._now_ms())
         if table.status == "DELETING":

@@ -219,7 +219,7 @@ class TableJobs:
             # Other regions keep their replicas, so the deletion of these items is not replicated.
             closing = replace(table, replication=None)
             if table.key_refusal:
-                # A locked table cannot commit its marks. With a fence, its leaders do not wait for them.
+                # A locked table cannot commit its intents. With a fence, its leaders do not wait for them.
                 closing = replace(closing, is_fenced=True)
             await self._partitions.configure(closing)
             ending = [row for row in streams if row.status != "DISABLED"]

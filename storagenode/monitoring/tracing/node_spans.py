@@ -63,7 +63,7 @@ class _Watched:
 
 
 def pattern_of(request_id: bytes) -> bytes:
-    """The bytes with which a log entry begins this request's outcome. Marks of a transaction have its id too."""
+    """The bytes with which a log entry begins this request's outcome. Intents of a transaction have its id too."""
     outcome = msgspec.msgpack.encode(WriteOutcome(request_id, [], []))
     return outcome[: outcome.index(request_id, 1) + len(request_id)]
 

@@ -50,7 +50,7 @@ from storagenode.transactions.transaction_state import Remembered, TransactionCh
 
 _NO_LIMIT: Final = 1 << 62
 _SPARE_BYTES: Final = 128
-"""Room in an entry for an empty result, or for the end of a transaction's mark."""
+"""Room in an entry for an empty result, or for the end of a transaction's intent."""
 _LATER_BYTES: Final = 16 << 10
 """Room for what else can change after a PREPARE: a time to live, more indexes, a shared group's smaller entries."""
 _LEFT_OVER: Final = Reason("ProvisionedThroughputExceededException")
@@ -267,7 +267,7 @@ class Evaluator:
         return effect, count
 
     def _fits(self, effect: Effect | Refusal, left: int) -> bool:
-        """Whether an entry takes an effect, the empty results of the actions that are `left`, and a mark's end."""
+        """Whether an entry takes an effect, empty results for the actions that are `left`, and an intent's end."""
         return (
             isinstance(effect, Refusal)
             or entry_bytes(effect) + (left + 1) * _SPARE_BYTES <= self.bytes_max

@@ -1,10 +1,10 @@
 """Transactions over partitions of one shared group: each is evaluated in all of them at once, and is one log entry.
 
-Nothing is prepared and nothing is marked. Every partition gets a share with its own outcomes, all shares have one
-time, and the group commits all of them or none. The primary partition's share also has the request id and the
+Nothing is prepared, so there are no intents. Every partition gets a share with its own outcomes, all shares have
+one time, and the group commits all of them or none. The primary partition's share also has the request id and the
 token, so the primary alone answers a retry, wherever the other partitions are by then.
 
-Whatever is unusual is left to the protocol with marks: the answer is `APART`, and nothing is done.
+Whatever is unusual is left to the protocol with intents: the answer is `APART`, and nothing is done.
 docs/decisions/0009 says why that is safe.
 """
 
@@ -43,7 +43,7 @@ ACTIONS_MAX: Final = 512
 EASY_PART: Final = 8
 """Further transactions wait for the next entry once 1/`EASY_PART` of the largest payload is used."""
 LARGEST_PART: Final = 2
-"""A transaction whose outcome exceeds 1/`LARGEST_PART` of the largest payload uses marks instead."""
+"""A transaction whose outcome exceeds 1/`LARGEST_PART` of the largest payload uses intents instead."""
 
 OnOutcome: TypeAlias = Callable[[Outcome, LogIndex], None]
 

@@ -85,7 +85,7 @@ class Leadership:
         feed: The change feed after all proposals.
         changes: What the newest changes, proposed ones included, write in global indexes.
         debt: Holds answers while global indexes lag.
-        transactions: Marks and decisions after all proposals.
+        transactions: Intents and decisions after all proposals.
         splitting: The partition's range after all proposals.
         versions: Versions of items that other regions have too, after all proposals.
         scrub: Requests digests.
@@ -185,7 +185,7 @@ class Leadership:
     def has_earlier(self, actions: Sequence[Action], is_begun: bool) -> bool:
         """Whether an entry of this partition alone must precede a JOINT with these actions.
 
-        That is so if a part needs an entry, or if a step that removes a mark from their items may be queued.
+        That is so if a part needs an entry, or if a step that removes an intent from their items may be queued.
         The parts were asked already if its share of the entry `is_begun`.
         """
         locked = self.transactions.locked

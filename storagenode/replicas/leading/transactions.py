@@ -1,7 +1,7 @@
 """Steps of transactions as the leader decides on them: the transactions' part of log entries.
 
-The state here is what will be once everything proposed is applied, as it is for items. An item with a mark belongs
-to its transaction: other writes are refused, and never wait, so that nothing can wait in a circle.
+The state here is what will be once everything proposed is applied, as it is for items. An item with an intent
+belongs to its transaction: other writes are refused, and never wait, so that nothing can wait in a circle.
 
 docs/decisions/0009 says why these steps are safe whoever repeats them, and when.
 """
@@ -77,13 +77,13 @@ _NOT_WHOLE: Final = Refusal(
 )
 _PART_LOST: Final = Refusal(PART_LOST, "", [])
 _WHOLE: Final = b"its part is done"
-"""The digest in the receipt of a mark that was committed."""
+"""The digest in the receipt of an intent that was committed."""
 TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE, _NOT_WHOLE)
 """The refusals that reject a client's request as a whole, and cancel nothing."""
 _key_of: Final[Callable[[Action], bytes]] = attrgetter("key")
 _NO_ITEM: Final = ActionResult(0, 0)
 PREPARED_BYTES_MAX: Final = 64 << 20
-"""Maximum bytes of all marks of a partition; further marks are refused for the moment."""
+"""Maximum bytes of all intents of a partition; further intents are refused for the moment."""
 
 Evaluate: TypeAlias = Callable[[Sequence[Action], Sequence[LocalIndexRule], bool], Effect | Refusal]
 """Decides on actions: with the rules of local indexes, and whether they were decided on before."""
@@ -101,7 +101,7 @@ class LeaderTransactions(EntryPart):
     """The leader's view of a partition's transactions, after all proposals.
 
     Attributes:
-        locked: Keys of items with marks, and their transactions.
+        locked: Keys of items with intents, and their transactions.
         wanted: Changes that the next entry shall make, whenever there is one.
         is_asked: Whether an entry shall be made for their sake.
         newest: The latest timestamp received from other partitions. The next entry is later.
@@ -138,17 +138,17 @@ class LeaderTransactions(EntryPart):
         self.is_asked = False
         self._view = Transactions(owner.transactions.state())
         self.locked = self._view.locked
-        # The proposals of the marks and decisions that are not applied yet, and of the last `GivenUp`.
+        # The proposals of the intents and decisions that are not applied yet, and of the last `GivenUp`.
         self._numbers: dict[bytes, int] = {}
         self._given_up_number = 0
         # Digests and proposals of the tokens that are not applied yet.
         self._tokens: dict[bytes, tuple[bytes, int]] = {}
-        # Clients may already know that transactions with marks here are committed: an earlier leader may have
+        # Clients may already know that transactions with intents here are committed: an earlier leader may have
         # received any decision. So reads wait, and the primary partition is asked at once.
         inherited = owner.transactions.prepared
         self._acknowledged = set(inherited)
         old = self._now() - ABANDONED_S
-        self._seen = {(each.transaction, each.mark): old for each in inherited.values()}
+        self._seen = {(each.transaction, each.intent): old for each in inherited.values()}
 
     # --- entries ---
 
@@ -171,7 +171,7 @@ class LeaderTransactions(EntryPart):
             self._change(wanted, draft)
 
     def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
-        """Add what a step does to marks and decisions."""
+        """Add what a step does to intents and decisions."""
         del request, stored
         if effect.transaction is not None:
             self._change(effect.transaction, draft)
@@ -225,10 +225,10 @@ class LeaderTransactions(EntryPart):
 
     # --- what is asked of it ---
 
-    def age_s(self, transaction: bytes, mark: int) -> float:
-        """Return how long this leader has seen a mark, or a decision (mark 0); inherited marks are old."""
+    def age_s(self, transaction: bytes, intent: int) -> float:
+        """Return how long this leader has seen an intent, or a decision (intent 0); inherited intents are old."""
         now = self._now()
-        return now - self._seen.setdefault((transaction, mark), now)
+        return now - self._seen.setdefault((transaction, intent), now)
 
     @property
     def open(self) -> int:
@@ -242,22 +242,22 @@ class LeaderTransactions(EntryPart):
         applied = self._owner.transactions
         if not applied:
             return 0.0
-        marks = [(each.transaction, each.mark) for each in applied.prepared.values()]
-        marks += [(transaction, 0) for transaction in applied.decided]
-        return max(self.age_s(*each) for each in marks)
+        intents = [(each.transaction, each.intent) for each in applied.prepared.values()]
+        intents += [(transaction, 0) for transaction in applied.decided]
+        return max(self.age_s(*each) for each in intents)
 
     def forget_ages(self) -> None:
-        """Forget the ages of marks and decisions that are gone."""
+        """Forget the ages of intents and decisions that are gone."""
         applied = self._owner.transactions
         self._acknowledged &= applied.prepared.keys()
         self._seen = {
-            (transaction, mark): since
-            for (transaction, mark), since in self._seen.items()
-            if (mark and transaction in applied.prepared) or transaction in applied.decided
+            (transaction, intent): since
+            for (transaction, intent), since in self._seen.items()
+            if (intent and transaction in applied.prepared) or transaction in applied.decided
         }
 
     def conflicting(self, actions: Sequence[Action]) -> int:
-        """Return the newest proposal that the marks on these actions' items depend on; -1 if there is no mark."""
+        """Return the newest proposal that the intents on these actions' items depend on; -1 if there is none."""
         found = -1
         for action in actions:
             transaction = self.locked.get(action.key)
@@ -276,7 +276,7 @@ class LeaderTransactions(EntryPart):
         changes.
         """
         prepared = self._owner.transactions.prepared.get(step.transaction)
-        if step.kind not in (COMMIT, CANCEL) or prepared is None or prepared.mark != step.mark:
+        if step.kind not in (COMMIT, CANCEL) or prepared is None or prepared.intent != step.intent:
             return False
         if step.kind == COMMIT:
             if self._lacks_time(step):
@@ -289,7 +289,7 @@ class LeaderTransactions(EntryPart):
         return not step.timestamp and self._feed.is_archived
 
     def has_acknowledged(self, transactions: Sequence[bytes]) -> bool:
-        """Whether a client may know that one of these transactions, which have marks here, is committed."""
+        """Whether a client may know that one of these transactions, which have intents here, is committed."""
         return not self._acknowledged.isdisjoint(transactions)
 
     def hurry(self) -> None:
@@ -320,7 +320,7 @@ class LeaderTransactions(EntryPart):
     def passes_fence(self, request: Write, step: TransactionStep) -> bool:
         """Whether a step ends a transaction, or only learns of an earlier outcome. Others would begin a change.
 
-        A decision counts as a beginning, because it changes the primary's items without a mark.
+        A decision counts as a beginning, because it changes the primary's items without an intent.
         """
         if step.kind == PREPARE:
             return step.transaction in self._view.prepared
@@ -332,7 +332,7 @@ class LeaderTransactions(EntryPart):
     def check(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal, int]:
-        """What the actions of a step would do now, and the newest proposal that their marks rest on."""
+        """What the actions of a step would do now, and the newest proposal that their intents rest on."""
         if _is_home(request.actions):
             return self._check_at_home(request.actions[0].key, step)
         if step.token and (refusal := self._refusal_by_carried_token(request, step)):
@@ -376,12 +376,12 @@ class LeaderTransactions(EntryPart):
     def _prepare(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal | Reply, int]:
-        """Evaluate the actions, and keep their outcome in a mark."""
+        """Evaluate the actions, and keep their outcome in an intent."""
         transaction = step.transaction
-        # A mark whose release is only proposed counts too. COMMIT would take a new mark for that applied one, and
-        # write its items once more, over later writes.
+        # An intent whose release is only proposed counts too. COMMIT would take a new intent for that applied one,
+        # and write its items once more, over later writes.
         if transaction in self._view.prepared or transaction in self._owner.transactions.prepared:
-            # Probe: a repeated PREPARE finds its own mark.
+            # Probe: a repeated PREPARE finds its own intent.
             return Reply(self._prepared_before(transaction)), self._numbers.get(transaction, 0)
         effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
@@ -404,9 +404,9 @@ class LeaderTransactions(EntryPart):
         def make(request_id: int, _position: int) -> Answer:
             prepared = self._owner.transactions.prepared.get(transaction)
             if prepared is None:
-                return OutcomeUnknown(request_id, "the mark is gone again")
+                return OutcomeUnknown(request_id, "the intent is gone again")
             return Written(
-                request_id, prepared.results, prepared.mark, timestamp=prepared.timestamp
+                request_id, prepared.results, prepared.intent, timestamp=prepared.timestamp
             )
 
         return make
@@ -433,8 +433,8 @@ class LeaderTransactions(EntryPart):
             # Probe: a decision is refused because its transaction was given up.
             return Reply(_answer(CANCELLED)), self._given_up_number
         floor_us = max(self._view.floor_us, self._context.recovered_us)
-        if 0 < (step.oldest_mark_us or step.timestamp) <= floor_us:
-            # Nobody knows whether its marks are still there. A living coordinator begins anew above the floor.
+        if 0 < (step.oldest_intent_us or step.timestamp) <= floor_us:
+            # Nobody knows whether its intents are still there. A living coordinator begins anew above the floor.
             return Reply(_answer(CANCELLED, floor_us)), self._given_up_number
         effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
@@ -451,7 +451,7 @@ class LeaderTransactions(EntryPart):
 
     def _may_have_lost_decision(self, request: Write, step: TransactionStep) -> bool:
         """Whether an earlier copy of a DECIDE may have been done in the entries that a recovery has lost."""
-        return request.is_repeated and 0 < step.oldest_mark_us <= self._view.recovered_us
+        return request.is_repeated and 0 < step.oldest_intent_us <= self._view.recovered_us
 
     def _remembered(self, token: bytes, primary: bytes) -> tuple[bytes | None, int]:
         """Digest of the request that was done under a token, and the proposal that says so."""
@@ -493,9 +493,9 @@ class LeaderTransactions(EntryPart):
         if (
             step.transaction not in self._view.prepared
             or prepared is None
-            or prepared.mark != step.mark
+            or prepared.intent != step.intent
         ):
-            # Probe: a COMMIT finds its mark gone.
+            # Probe: a COMMIT finds its intent gone.
             answer = Effect() if self._was_committed(step) else _PART_LOST
             return answer, self._numbers.get(step.transaction, 0)
         if self._lacks_time(step):
@@ -505,7 +505,7 @@ class LeaderTransactions(EntryPart):
         assert isinstance(effect, Effect), effect  # nothing that was decided is refused
         effect.results = []
         if self._feed.is_archived:
-            # A stored decision may have no time, or one from before the mark.
+            # A stored decision may have no time, or one from before the intent.
             effect.decided_us = max(step.timestamp, prepared.timestamp + 1)
         if not effect.is_unfinished:
             effect.transaction = [Released(prepared.transaction)]
@@ -524,24 +524,26 @@ class LeaderTransactions(EntryPart):
         return self._view.may_have_lost(step.timestamp, self._context.wall_micros())
 
     def _was_committed(self, step: TransactionStep) -> bool:
-        """Whether the mark of a COMMIT is gone because its part was done.
+        """Whether the intent of a COMMIT is gone because its part was done.
 
-        Only a recovery ends a mark otherwise that a decision lists: it loses the mark, or it loses the decision,
-        and the mark is cancelled as abandoned. Receipts tell these cases apart.
+        Only a recovery ends an intent otherwise that a decision lists: it loses the intent, or it loses the
+        decision, and the intent is cancelled as abandoned. Receipts tell these cases apart.
         """
-        if not step.mark:
+        if not step.intent:
             return True  # the sender only wants to learn the partition's position
-        token = receipt_token(step.transaction, step.mark)
+        token = receipt_token(step.transaction, step.intent)
         for key in _ends(step.keys):
             if (digest := self._remembered(token, key)[0]) is not None:
                 return digest == _WHOLE
         return not self._may_have_lost(step)
 
     def _cancel(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
-        """Release the transaction's mark."""
+        """Release the transaction's intent."""
         applied = self._owner.transactions.prepared.get(step.transaction)
-        is_marked = step.transaction in self._view.prepared
-        if is_marked and (not step.mark or (applied is not None and applied.mark == step.mark)):
+        has_intent = step.transaction in self._view.prepared
+        if has_intent and (
+            not step.intent or (applied is not None and applied.intent == step.intent)
+        ):
             changes: list[TransactionChange] = [Released(step.transaction)]
             if step.digest == NOT_WHOLE and applied is not None:
                 changes += _receipts(applied, NOT_WHOLE)
@@ -564,18 +566,18 @@ class LeaderTransactions(EntryPart):
             # Probe: a primary is asked about a transaction that it has decided.
             return Reply(self._decided_before(transaction)), self._numbers.get(transaction, 0)
         # A question under a request id is always logged. The memory of requests then refuses a late JOINT,
-        # which has no marks that a floor could cover.
+        # which has no intents that a floor could cover.
         if not request.request_id and self._view.is_given_up(transaction, step.timestamp):
             # Probe: a primary is asked about a transaction that it has given up before.
             return Reply(_answer(CANCELLED)), self._given_up_number
         # Probe: a primary gives up a transaction that it does not know.
-        return Effect(transaction=[GivenUp(transaction, marked_us=step.timestamp)]), 0
+        return Effect(transaction=[GivenUp(transaction, intent_us=step.timestamp)]), 0
 
     def _decided_before(self, transaction: bytes) -> Callable[[int, int], Answer]:
         def make(request_id: int, _position: int) -> Answer:
             decided = self._owner.transactions.decided.get(transaction)
             if decided is None:
-                # Forgotten meanwhile: whoever still has a mark has one that does not count.
+                # Forgotten meanwhile: whoever still has an intent has one that does not count.
                 return TransactionAt(request_id, CANCELLED)
             return TransactionAt(
                 request_id, COMMITTED, decided.participants, timestamp=decided.timestamp
@@ -589,8 +591,8 @@ def _answer(outcome: TransactionOutcome, timestamp: int = 0) -> Callable[[int, i
 
 
 def _receipts(prepared: Prepared, digest: bytes) -> list[Remembered]:
-    """Return the records of how a mark has ended. Each part of a split partition keeps one, if it had an item."""
-    token = receipt_token(prepared.transaction, prepared.mark)
+    """Return the records of how an intent has ended. Each part of a split partition that had an item keeps one."""
+    token = receipt_token(prepared.transaction, prepared.intent)
     return [Remembered(token, digest, key) for key in _ends([a.key for a in prepared.actions])]
 
 

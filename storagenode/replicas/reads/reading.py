@@ -6,8 +6,8 @@ them arrived.
 An eventual read may name the log position that it must see (`Get.after`). If that is not applied yet, the read
 waits while the leader is asked for its commit index. After `BEHIND_WAIT_S` the client is sent to another replica.
 
-If a client may already know that a transaction is committed, reads of the items that it has marked wait until it is
-applied. Followers cannot know what clients know, so they wait for every mark.
+If a client may already know that a transaction is committed, reads of the items with its intents wait until it is
+applied. Followers cannot know what clients know, so they wait for every intent.
 
 A read of items that are not in memory waits for the disk in a thread (`cold_reads`), and is then answered from the
 state of that moment. It needs no second lease: that state is committed, and not older than the one that the lease
@@ -73,7 +73,7 @@ UNCONFIRMED_MAX = 10_000
 """Maximum reads that wait for leadership to be confirmed; more are refused."""
 BEHIND_WAIT_S = 0.05
 """How long an eventual read waits for the position that it must see."""
-MARKED_WAIT_S = 0.5
+INTENT_WAIT_S = 0.5
 """How long a strong read waits for a transaction to be done; an eventual one waits as for a position."""
 ASK_AGAIN_S = 0.005
 """Timeout after which an unanswered request for the leader's commit index is repeated for newer reads."""
@@ -127,7 +127,7 @@ class Reads:
         self._vectors = context.vectors
         # Between distant zones, the leader's word takes a round trip, and a transaction's end takes three.
         self._behind_wait_s = BEHIND_WAIT_S + context.environment.round_trip_s
-        self._marked_wait_s = MARKED_WAIT_S + 3 * context.environment.round_trip_s
+        self._intent_wait_s = INTENT_WAIT_S + 3 * context.environment.round_trip_s
         self._failures = context.failures
         self._unconfirmed: list[Callable[[bool], None]] = []  # wait for the next read barrier
         self._barrier_scheduled = False
@@ -135,7 +135,7 @@ class Reads:
         # Reads wait for a position of the log, for changes of an index's sources, or for a transaction's end.
         self._behind = FixedWaitQueue(context.environment, _send_elsewhere, self._schedule_ask)
         self._unfed = ReadQueue(context.environment, self._answer_stale)
-        self._marked = ReadQueue(context.environment, _send_elsewhere)
+        self._behind_intents = ReadQueue(context.environment, _send_elsewhere)
         self._ask_scheduled = False
         self._ask_not_before = 0.0
         self._lagging = context.lagging
@@ -224,7 +224,7 @@ class Reads:
         unconfirmed, self._unconfirmed = self._unconfirmed, []
         for finish in unconfirmed:
             finish(False)
-        for waiting in self._marked.take_all():
+        for waiting in self._behind_intents.take_all():
             waiting.link.send(self._status.refusal(waiting.request.id))
 
     # --- reads that must see what is not applied yet ---
@@ -248,8 +248,8 @@ class Reads:
 
     def moved_on(self) -> None:
         """Retry the waiting reads, now that the engine holds more than before."""
-        if self._marked.reads:
-            self._marked.wake(self._may_show, self._answer)
+        if self._behind_intents.reads:
+            self._behind_intents.wake(self._may_show, self._answer)
         if self._unfed.reads:
             self._unfed.wake(self._is_fed, self._answer)
         if self._behind.reads:
@@ -310,7 +310,7 @@ class Reads:
             keys = request.keys if isinstance(request, GetEach) else (request.key,)
             met = [applied.locked[key] for key in keys if key in applied.changing]
         if not self._status.is_leading:
-            return not met  # only the leader knows which marks a client may know to be committed
+            return not met  # only the leader knows which intents a client may know to be committed
         if not self._owner.deciding.has_acknowledged(met):
             return True
         self._owner.deciding.hurry()
@@ -402,8 +402,8 @@ class Reads:
             link.send(WrongPartition(request.id, request.group))
             return
         if self._owner.transactions.changing and not self._may_show(request):
-            wait_s = self._marked_wait_s if request.strong else self._behind_wait_s
-            self._marked.add(link, request, start, end, wait_s)
+            wait_s = self._intent_wait_s if request.strong else self._behind_wait_s
+            self._behind_intents.add(link, request, start, end, wait_s)
             return
         position = self._status.position
         try:

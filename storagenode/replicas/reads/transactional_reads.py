@@ -25,8 +25,8 @@ def deletion_part(key: bytes) -> int:
     return crc32(key) % DELETIONS
 
 
-class AcknowledgedMarks(Protocol):
-    """What a leader knows of the marks in its partition."""
+class AcknowledgedIntents(Protocol):
+    """What a leader knows of the intents in its partition."""
 
     def has_acknowledged(self, transactions: Sequence[bytes]) -> bool:
         """Whether a client may know that one of these is committed."""
@@ -41,8 +41,8 @@ class Applied(Protocol):
     Attributes:
         status: Has the position up to which the log is applied.
         deletions: When a key was last deleted, for each of 256 buckets of keys.
-        transactions: The marks.
-        deciding: Is notified of reads that wait for marks to go.
+        transactions: The intents.
+        deciding: Is notified of reads that wait for intents to go.
     """
 
     status: ReplicaStatus
@@ -50,8 +50,8 @@ class Applied(Protocol):
     transactions: Transactions
 
     @property
-    def deciding(self) -> AcknowledgedMarks:
-        """The leader's view of the marks; available only while the replica leads."""
+    def deciding(self) -> AcknowledgedIntents:
+        """The leader's view of the intents; available only while the replica leads."""
 
 
 def read_together(

@@ -1,8 +1,7 @@
-"""Finds marks and decisions whose coordinator has stopped, and ends them.
+"""Finds intents and decisions whose coordinator has stopped, and ends them.
 
-    a mark        its primary partition is asked for the outcome. A transaction that is undecided by then never
-                  commits; the mark is applied or released. Marks that a new leader finds count as old: reads wait
-                  for them
+    an intent     its primary is asked for the outcome. A transaction that is undecided by then never commits; the
+                  intent is applied or released. Intents that a new leader finds count as old: reads wait for them
     a decision    the participants are asked (again) to apply their parts; when all have, it is forgotten. If
                   a recovery has cost a part, that is logged, and the token never reports a success
 
@@ -47,9 +46,9 @@ from storagenode.transactions.transaction_state import Decided, Prepared
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 0.25
-"""Seconds between rounds. It is short, because an abandoned mark blocks its item until a round has ended it."""
-ROUND_TRIPS_PER_MARK: Final = 5
-"""How long a mark lives between distant zones: three log entries, and two ways through the coordinator."""
+"""Seconds between rounds. It is short, because an abandoned intent blocks its item until a round has ended it."""
+ROUND_TRIPS_PER_INTENT: Final = 5
+"""How long an intent lives between distant zones: three log entries, and two ways through the coordinator."""
 STEP_TIMEOUT_S: Final = 2.0
 """Timeout of one step. It outlasts an election, and a later round repeats a step that has failed."""
 AT_ONCE_MAX: Final = 200
@@ -94,7 +93,7 @@ class TransactionResolver:
     """Ends abandoned transactions in the partitions that this node leads, in periodic rounds.
 
     Attributes:
-        resolved: Marks and decisions that were ended here.
+        resolved: Intents and decisions that were ended here.
     """
 
     def __init__(
@@ -119,8 +118,8 @@ class TransactionResolver:
             round_trip_s: The longest round trip between two zones, for which coordinators get more time.
         """
         self.resolved = 0
-        self._abandoned_s = ABANDONED_S + ROUND_TRIPS_PER_MARK * round_trip_s
-        self._marks = Agenda(node)
+        self._abandoned_s = ABANDONED_S + ROUND_TRIPS_PER_INTENT * round_trip_s
+        self._intents = Agenda(node)
         self._tokens = Agenda(node, lambda group: self._generations.pop(group, None))
         self._engine = engine
         self._now = now
@@ -139,11 +138,11 @@ class TransactionResolver:
 
     def look(self) -> None:
         """Make one round, over the partitions that have changed or have open transactions."""
-        for replica in self._marks.take():
+        for replica in self._intents.take():
             if replica.status.is_leading:
                 self._look(replica)
                 if replica.transactions or replica.deciding.wanted:
-                    self._marks.again(replica.group_id)
+                    self._intents.again(replica.group_id)
 
     async def keep_tokens(self) -> None:
         """Let tokens age and drop old ones, for ever."""
@@ -162,9 +161,9 @@ class TransactionResolver:
         if not state:
             return
         for prepared in list(state.prepared.values()):
-            if deciding.age_s(prepared.transaction, prepared.mark) >= self._abandoned_s:
-                place = (replica.group_id, prepared.transaction, prepared.mark)
-                self._end(place, partial(self._end_mark, replica, prepared))
+            if deciding.age_s(prepared.transaction, prepared.intent) >= self._abandoned_s:
+                place = (replica.group_id, prepared.transaction, prepared.intent)
+                self._end(place, partial(self._end_intent, replica, prepared))
         for decided in list(state.decided.values()):
             if deciding.age_s(decided.transaction, 0) >= self._abandoned_s:
                 place = (replica.group_id, decided.transaction, 0)
@@ -193,11 +192,11 @@ class TransactionResolver:
 
         self._spawn(end())
 
-    # --- marks ---
+    # --- intents ---
 
-    async def _end_mark(self, replica: Replica, prepared: Prepared) -> str:
-        """Ask the primary for a transaction's outcome and apply it to the mark; return it, or empty if unknown."""
-        transaction, mark = prepared.transaction, prepared.mark
+    async def _end_intent(self, replica: Replica, prepared: Prepared) -> str:
+        """Ask the primary for a transaction's outcome and apply it to the intent. Return it; empty if unknown."""
+        transaction, intent = prepared.transaction, prepared.intent
         question = TransactionStep(
             ASK, transaction, [prepared.primary], timestamp=prepared.timestamp
         )
@@ -205,23 +204,23 @@ class TransactionResolver:
         is_committed, timestamp = False, 0
         if isinstance(answer, TransactionAt):
             timestamp = answer.timestamp or LONG_AGO
-            # A mark that its coordinator does not know was left by a late message.
+            # An intent that its coordinator does not know was left by a late message.
             is_committed = answer.outcome == COMMITTED and any(
-                each.mark == mark and prepared.actions[0].key in each.keys
+                each.intent == intent and prepared.actions[0].key in each.keys
                 for each in answer.participants
             )
         elif answer is None:
             # A partition loses its row only when it has no decision, and can make none (docs/decisions/0009).
             pass
         elif not isinstance(answer, Written):
-            # Probe: a mark stays because its primary does not answer.
+            # Probe: an intent stays because its primary does not answer.
             return ""
         kind: StepKind = COMMIT if is_committed else CANCEL
         keys = [action.key for action in prepared.actions]
         # A primary that has lost its decision in a recovery says the same as one that never made it. The router
         # may know better, and still send COMMIT.
         digest = b"" if is_committed else NOT_WHOLE
-        step = TransactionStep(kind, transaction, keys, mark, digest=digest, timestamp=timestamp)
+        step = TransactionStep(kind, transaction, keys, intent, digest=digest, timestamp=timestamp)
         done = await self._send(replica.group_id, step)
         if not isinstance(done, Written):
             return ""
@@ -260,7 +259,7 @@ class TransactionResolver:
     async def _commit(self, decided: Decided, participant: Participant) -> Answer | None:
         timestamp = decided.timestamp or LONG_AGO
         step = TransactionStep(
-            COMMIT, decided.transaction, participant.keys, participant.mark, timestamp=timestamp
+            COMMIT, decided.transaction, participant.keys, participant.intent, timestamp=timestamp
         )
         return await self._tell(step)
 

@@ -48,7 +48,7 @@ def for_all(action, nodes):
 
 
 def decide_without_commit(cluster, primary, other, key):
-    """Pause the participant between its mark and the decision. False if it had the transaction given up first."""
+    """Pause the participant between its intent and the decision. False if it had the transaction given up first."""
     puts = [{"Put": {"TableName": name, "Item": key}} for name in (primary, other)]
     probe = {"TableName": other, "Key": key, "ConditionExpression": "attribute_exists(absent)"}
     read(cluster, other, key)
@@ -58,7 +58,7 @@ def decide_without_commit(cluster, primary, other, key):
         wait_until(
             lambda: ended.done() or "Conflict" in ask(cluster, "DeleteItem", **probe)["error"],
             30,
-            "a mark",
+            "an intent",
             0.01,
         )
         for_all(cluster.pause, NEAR)

@@ -80,7 +80,7 @@ def test_a_follower_receives_the_trace_right_before_the_entry_and_ends_when_it_h
     for node, payload in (("b", entry(2)), ("b", request_id(1)), ("d", entry(1)), ("c", entry(1))):
         leader.raft.send(node, payload)
     assert not leader.told(), (
-        "another write, a transaction's mark, no member, a node without traces"
+        "another write, a transaction's intent, no member, a node without traces"
     )
     leader.links[1].send(Written(1, []))
     leader.raft.send("b", entry(1))

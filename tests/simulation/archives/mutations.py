@@ -107,13 +107,13 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "read_feed",
         _own_time,
     ),
-    "decisions earlier than their marks": (LeaderTransactions, "follow", lambda self, time: None),
+    "decisions earlier than their intents": (LeaderTransactions, "follow", lambda self, time: None),
     "commits taken without their time": (
         LeaderTransactions,
         "_lacks_time",
         lambda self, step: False,
     ),
-    "time closed over a mark": (Transactions, "closed_us", lambda self, timestamp: timestamp),
+    "time closed over an intent": (Transactions, "closed_us", lambda self, timestamp: timestamp),
     "a silent partition left out": (
         admin.control.backups.publisher,
         "progress_of",

@@ -54,18 +54,18 @@ class Truth:
         return watching
 
     def _take(self, replica: Replica, entry: Entry) -> None:
-        marks = {}
+        intents = {}
         for change in entry.transactions or ():
             if isinstance(change, Decided):
                 self._decisions[change.transaction] = entry.timestamp
             elif isinstance(change, Released):
                 prepared = replica.transactions.prepared.get(change.transaction)
                 for action in () if prepared is None else prepared.actions:
-                    marks[action.key] = change.transaction
+                    intents[action.key] = change.transaction
         for outcome in entry.outcomes:
             for key, body, _ in outcome.mutations:
                 if part_of(key) == ITEMS_PART:
-                    transaction = b"" if outcome.request_id else marks.get(key, b"")
+                    transaction = b"" if outcome.request_id else intents.get(key, b"")
                     writes = self._writes[replica.table_id][key[KEYSPACE_SIZE:]]
                     now, leads_s = self._world.now, leads_of(self._cluster)
                     writes.append(Write(entry.timestamp, body, transaction, now, leads_s))

@@ -31,7 +31,7 @@ LIMITS = {
     "storagenode.network.forwarding.IDLE_S": (0.5,),
     "storagenode.replicas.leading.deferred_steps.WAIT_S": (0.0, 0.4),
     "storagenode.replicas.reads.reading.BEHIND_WAIT_S": (0.002,),
-    "storagenode.replicas.reads.reading.MARKED_WAIT_S": (0.02,),
+    "storagenode.replicas.reads.reading.INTENT_WAIT_S": (0.02,),
     "storagenode.replicas.request_memory.RESULT_BYTES_MAX": (100,),
     "storagenode.repair.recounting.SLICES_PER_SNAPSHOT": (1, 3),
     "storagenode.replicas.splits.HOLD_S": (0.01,),

@@ -137,7 +137,7 @@ class Cluster:
         return {group: {each.node_id for each in replicas} for group, replicas in groups.items()}
 
     def open_transactions(self) -> str:
-        """Return where a replica has marks or decisions; empty if none has."""
+        """Return where a replica has intents or decisions; empty if none has."""
         for node in self.nodes:
             for group, replica in node.replicas.items():
                 if replica.transactions:

@@ -2,7 +2,7 @@
 
 As `clusters`, with three nodes and no other clients than those of transactions. Faults come in bursts, so that
 partitions have the time to come together again: most transactions are one entry. Routers also guess wrongly on
-purpose, either way: so these meet others that have marks, and are sent where they cannot be done.
+purpose, either way: so these meet others that have intents, and are sent where they cannot be done.
 """
 
 from collections.abc import Iterator

@@ -43,7 +43,7 @@ class BadDisks(Fate):
 
 
 class OpenTransactions(Part):
-    """Keeps transactions open for longer, so that the operator's work meets their marks and decisions."""
+    """Keeps transactions open for longer, so that the operator's work meets their intents and decisions."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._world = cluster, cluster.world

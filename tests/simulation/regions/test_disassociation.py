@@ -156,7 +156,7 @@ def test_a_replica_that_has_left_does_not_bring_back_another_one():
         staged(0, partial(on_scene, leave_together))
 
 
-def leave_with_a_mark(scene):
+def leave_with_an_intent(scene):
     """A transaction is decided, and its part in the global table is done long after the request to leave."""
     create(scene.b, "older")
     scene.share("younger", "b")
@@ -175,7 +175,7 @@ def leave_with_a_mark(scene):
 
 def test_a_replica_leaves_only_when_the_others_have_its_earlier_transactions():
     with mutated(SMALL):
-        staged(0, partial(on_scene, leave_with_a_mark))
+        staged(0, partial(on_scene, leave_with_an_intent))
 
 
 def on_scene(play, world, directory, _log):

@@ -181,8 +181,8 @@ class Counters:
         write, answers = self.writes[self.high], []
         step = TransactionStep(kind, b"t" * 16, [self.key(self.high)], primary=self.key(self.low))
         if kind == CANCEL:
-            mark = self.replica(self.high).transactions.prepared[step.transaction].mark
-            step = structs.replace(step, mark=mark)
+            intent = self.replica(self.high).transactions.prepared[step.transaction].intent
+            step = structs.replace(step, intent=intent)
         actions = write.actions if kind == PREPARE else []
         self.send(Write(0, write.group, b"", actions, step=step), answers.append)
         self.wait(lambda: answers)

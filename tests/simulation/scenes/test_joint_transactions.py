@@ -83,7 +83,7 @@ def test_a_part_that_a_node_cannot_read_fails_its_transaction_once_and_whole(cou
     assert counters.transact()[0] == 200
 
 
-def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
+def test_reasons_tokens_and_capacity_are_as_with_intents(counters):
     counters.bring_tokens_together()
     assert codes(counters.transact(at_least=9)) == ["ConditionalCheckFailed", "None"]
     first = counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")
@@ -112,7 +112,7 @@ def test_a_router_that_has_only_repeated_a_transaction_has_seen_it(counters, is_
     assert all(route.position >= at > 0 for route, at in zip(routes, written, strict=True))
 
 
-def meets_a_mark(counters: Counters) -> None:
+def meets_an_intent(counters: Counters) -> None:
     counters.step(PREPARE)
     reply = counters.transact()
     assert codes(reply) == ["TransactionConflict", "None"], "harm"
@@ -122,8 +122,8 @@ def meets_a_mark(counters: Counters) -> None:
     assert counters.steps == [JOINT]
 
 
-def test_a_mark_is_in_the_way_until_its_end_is_received(counters):
-    check(counters, meets_a_mark, "before what was heard of", "passes marks")
+def test_an_intent_is_in_the_way_until_its_end_is_received(counters):
+    check(counters, meets_an_intent, "before what was heard of", "passes intents")
 
 
 def answer_is_lost(counters: Counters, meanwhile: Callable[[], None] = lambda: None) -> None:

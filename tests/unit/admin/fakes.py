@@ -25,7 +25,7 @@ class FakeNodes:
         down: Node ids that do not answer.
         late: Node ids that take orders, but whose status comes too late.
         rules: What groups follow.
-        transactions: The marks and decisions of groups.
+        transactions: The intents and decisions of groups.
         unsplittable: Why groups cannot be split.
         on_call, on_configured: Called with each question, and with each group that was told rules.
         replicas: What is open: node id -> group -> replica status.

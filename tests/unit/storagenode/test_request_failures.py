@@ -62,18 +62,18 @@ def test_a_write_between_two_others_of_one_entry(world, action, each):
 
 
 @pytest.mark.parametrize("step", [prepare, decide])
-def test_a_step_of_a_transaction_leaves_no_mark_and_no_decision(world, step):
+def test_a_step_of_a_transaction_leaves_no_intent_and_no_decision(world, step):
     assert_failed_alone(world, step(world, put("x"), BAD_ACTIONS[0]))
     assert not world.replica.transactions
     assert read(world, "x") is None
 
 
 def test_a_commit_is_never_refused(world, monkeypatch):
-    mark = prepare(world, put("x")).position
+    intent = prepare(world, put("x")).position
     with monkeypatch.context() as patch:
         patch.setattr("storagenode.replicas.leading.evaluating.evaluate", bug)
-        assert isinstance(ask(world, COMMIT, mark=mark)[-1], Unavailable)
-    commit(world, mark)
+        assert isinstance(ask(world, COMMIT, intent=intent)[-1], Unavailable)
+    commit(world, intent)
     assert read(world, "x") == item("x")
 
 

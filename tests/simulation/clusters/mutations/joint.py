@@ -46,8 +46,8 @@ def _leave_first_copy(self: WriteTransaction) -> None:
         _RULE_OUT(self)
 
 
-def _pass_marks(self: Evaluator, part: Write, step: TransactionStep) -> Any:
-    """Only the primary's marks are in the way."""
+def _pass_intents(self: Evaluator, part: Write, step: TransactionStep) -> Any:
+    """Only the primary's intents are in the way."""
     transactions = self._transactions
     locked, transactions.locked = transactions.locked, {}
     try:
@@ -70,7 +70,7 @@ def _one_after_another(self: PartitionLog, proposals: Any) -> bool:
 JOINT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: not remembered": (Leadership, "add", _add_without_id),
     "joint: a first copy is not ruled out": (WriteTransaction, "_rule_out", _leave_first_copy),
-    "joint: passes marks": (Evaluator, "evaluate_beside", _pass_marks),
+    "joint: passes intents": (Evaluator, "evaluate_beside", _pass_intents),
     "joint: shares in several entries": (PartitionLog, "propose_together", _one_after_another),
     "joint: done behind a split": (storagenode.replicas.leading.joint, "_can_take", yes),
     "joint: forgotten by its router": (

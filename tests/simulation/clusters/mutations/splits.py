@@ -123,7 +123,7 @@ def _as_if_filled(source: int, after: int, upto: int, after_key: bytes, _: bytes
     return FeedBatch(source, after, upto, after_key, BACKFILL_DONE)
 
 
-def _lose_marks(self: Transactions, end: bytes) -> TransactionState:
+def _lose_intents(self: Transactions, end: bytes) -> TransactionState:
     return structs.replace(_DIVIDE(self, end), prepared=[])
 
 
@@ -172,7 +172,7 @@ SPLIT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "counted while the log is busy": (LeaderSplit, "may_begin", _count_at_once),
     "indexes not told of children": (Target, "_untold_children", _tell_nobody),
     "children taken for filled": (storagenode.feed.feed_state, "FeedBatch", _as_if_filled),
-    "marks lost in a split": (Transactions, "divide", _lose_marks),
+    "intents lost in a split": (Transactions, "divide", _lose_intents),
     "tokens lost in a split": (Transactions, "divide", _lose_tokens),
     "shards go on behind a split": (
         storagenode.replicas.replica,

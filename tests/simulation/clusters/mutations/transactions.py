@@ -29,10 +29,10 @@ from storagenode.transactions.transaction_state import (
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 
 
-def _pass_marks_deciding(
+def _pass_intents_deciding(
     self: LeaderTransactions, request: Write, step: TransactionStep, evaluate: Any
 ) -> Any:
-    """Marks of others do not keep a primary partition from doing its part."""
+    """Intents of others do not keep a primary partition from doing its part."""
     locked, self.locked = self.locked, {}
     try:
         return _DECIDE(self, request, step, evaluate)
@@ -43,7 +43,7 @@ def _pass_marks_deciding(
 _DECIDE = LeaderTransactions._decide
 
 
-def _capture_without_marks(self: Replica) -> Capture:
+def _capture_without_intents(self: Replica) -> Capture:
     """Snapshots and checkpoints leave transactions out."""
     capture = _CAPTURE(self)
     state = msgspec.structs.replace(capture.state, transactions=TransactionState())
@@ -80,8 +80,8 @@ def _tell_nothing(self: LeaderTransactions, request: Write, step: TransactionSte
     return Reply(lambda request_id, _: TransactionAt(request_id, CANCELLED)), 0
 
 
-def _pass_marks(self: Evaluator, request: Write, kind: WriteKind) -> Any:
-    """Marks keep single writes away no more."""
+def _pass_intents(self: Evaluator, request: Write, kind: WriteKind) -> Any:
+    """Intents keep single writes away no more."""
     transactions = self._transactions
     locked = transactions.locked
     if request.step is None:
@@ -137,7 +137,7 @@ _TELL = WriteTransaction._tell
 
 
 def _lead_unaware(self: LeaderTransactions, *arguments: Any) -> None:
-    """A new leader takes inherited marks for undecided."""
+    """A new leader takes inherited intents for undecided."""
     _LEAD(self, *arguments)
     self._acknowledged.clear()
 
@@ -174,13 +174,13 @@ _CHANGE = Transactions.change
 TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "decisions not remembered": (Transactions, "change", _change_without(Decided)),
     "closed without a report": (Endings, "fence", _look_once),
-    "decided in spite of marks": (LeaderTransactions, "_decide", _pass_marks_deciding),
+    "decided in spite of intents": (LeaderTransactions, "_decide", _pass_intents_deciding),
     "given up and decided all the same": (Transactions, "change", _change_without(GivenUp)),
     "given up, but not in snapshots": (Replica, "capture", _capture_without_given_up),
-    "marks not in snapshots": (Replica, "capture", _capture_without_marks),
+    "intents not in snapshots": (Replica, "capture", _capture_without_intents),
     "committed again and again": (LeaderTransactions, "_commit", _do_again),
     "committed ones called cancelled": (LeaderTransactions, "_tell", _tell_nothing),
-    "single writes pass marks": (Evaluator, "evaluate", _pass_marks),
+    "single writes pass intents": (Evaluator, "evaluate", _pass_intents),
     "reads in one round": (ReadTransaction, "_look", _end_after_one_round),
     "changing items read": (storagenode.replicas.reads.transactional_reads, "CHANGING", 1),
     "tokens known to one leader": (LeaderTransactions, "_remembered", _forget_tokens),

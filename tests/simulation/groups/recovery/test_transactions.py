@@ -19,7 +19,7 @@ from tests.simulation.scenes.late_copies.test_endings import OTHER, PRIMARY, THI
 
 NOBODY_ASKS = ((TransactionResolver, "look", nothing),)
 GONE_MEANS_DONE = (LeaderTransactions, "_was_committed", yes)
-OLD_MARKS_COUNT = (Node, "distrust_marks", nothing)
+OLD_INTENTS_COUNT = (Node, "distrust_intents", nothing)
 UNKNOWN_MEANS_UNDECIDED = (LeaderTransactions, "_may_have_lost_decision", no)
 WARNING = "a transaction may be done in part"
 
@@ -96,11 +96,11 @@ def outage(directory, apart, *bugs):
     ("bugs", "status", "values"),
     [
         ((), 200, [1, 1, 1]),
-        ((OLD_MARKS_COUNT,), 500, [1, 0, 1]),
-        ((OLD_MARKS_COUNT, GONE_MEANS_DONE), 200, [1, 0, 1]),
+        ((OLD_INTENTS_COUNT,), 500, [1, 0, 1]),
+        ((OLD_INTENTS_COUNT, GONE_MEANS_DONE), 200, [1, 0, 1]),
     ],
 )
-def test_an_undecided_transaction_whose_mark_is_lost_is_prepared_anew(
+def test_an_undecided_transaction_whose_intent_is_lost_is_prepared_anew(
     tmp_path, bugs, status, values
 ):
     with outage(tmp_path, OTHER, *bugs) as scene:
@@ -114,7 +114,7 @@ def test_an_undecided_transaction_whose_mark_is_lost_is_prepared_anew(
 
 @pytest.mark.parametrize("disks", [2, 3])
 @pytest.mark.parametrize(("bugs", "status"), [((), 500), ((GONE_MEANS_DONE,), 200)])
-def test_a_decided_transaction_whose_mark_is_lost_is_named_and_never_acknowledged(
+def test_a_decided_transaction_whose_intent_is_lost_is_named_and_never_acknowledged(
     tmp_path, caplog, disks, bugs, status
 ):
     with outage(tmp_path, OTHER, *bugs) as scene:
@@ -161,7 +161,9 @@ def test_a_router_that_never_heard_of_a_lost_decision_does_not_begin_anew(tmp_pa
         assert (scene.repeat(), scene.values()) == (status, [0, 1, 1])
 
 
-def test_a_mark_that_has_survived_is_committed_and_says_so_again_after_a_restart(tmp_path, caplog):
+def test_an_intent_that_has_survived_is_committed_and_says_so_again_after_a_restart(
+    tmp_path, caplog
+):
     with outage(tmp_path, OTHER) as scene:
         with mutated(NOBODY_ASKS):
             scene.begin_up_to(COMMIT)

@@ -121,7 +121,7 @@ class Scene:
         call(self.cluster, "UpdateContinuousBackups", TableName=name, **on)
         self.run(2.0)
 
-    def lock_with_a_mark(self):
+    def lock_with_an_intent(self):
         key = call(self.cluster, "KMS.CreateKey")["KeyMetadata"]["Arn"]
         call(self.cluster, "UpdateTable", TableName=OTHER, SSESpecification=under(key))
         self.run(3.0)
@@ -179,10 +179,10 @@ def test_the_other_tables_have_all_of_a_transaction_or_nothing(tmp_path, play, v
         assert play(tmp_path) == [0, 1]
 
 
-@pytest.mark.parametrize(("disks", "has_mark"), [(2, False), (2, True), (3, True)])
-def test_a_lost_primary_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, has_mark):
+@pytest.mark.parametrize(("disks", "has_intent"), [(2, False), (2, True), (3, True)])
+def test_a_lost_primary_goes_by_itself_unless_an_intent_names_it(tmp_path, disks, has_intent):
     with staged(tmp_path, is_apart=True) as scene:
-        if has_mark:
+        if has_intent:
             scene.transact((COMMIT, OTHER))
         operator = Operator(scene.cluster)
         for node in scene.far[:disks]:
@@ -191,16 +191,16 @@ def test_a_lost_primary_goes_by_itself_unless_a_mark_names_it(tmp_path, disks, h
             node.machine.wipe()
             node.restart()
         scene.delete(PRIMARY)
-        if has_mark:
+        if has_intent:
             scene.wait(lambda: "quorate recover" in scene.deletions()[0])
             operator.recover()
             listed = [set(map(table_id_of, keys)) for keys in operator.shown[0].partial.values()]
             # One disk that is left has the decision.
             assert listed == [{scene.ids[PRIMARY], scene.ids[OTHER]}] * (disks == 3)
-            # Only the mark has the item.
+            # Only the intent has the item.
             lines = "\n".join(operator.lines)
             assert (f'{OTHER} {{"pk": {{"S": "x"}}}}' in lines) == (disks == 3)
-        assert scene.outcome(OTHER, THIRD) == [has_mark and disks == 2, has_mark]
+        assert scene.outcome(OTHER, THIRD) == [has_intent and disks == 2, has_intent]
 
 
 def test_a_last_backup_has_the_part_whose_commit_has_found_no_table(tmp_path):
@@ -223,16 +223,16 @@ def test_a_last_backup_has_the_part_whose_commit_has_found_no_table(tmp_path):
 
 def test_a_locked_table_gets_its_part_after_the_primarys_table_is_gone(tmp_path):
     with staged(tmp_path) as scene:
-        call(scene.cluster, "KMS.EnableKey", KeyId=scene.lock_with_a_mark())
+        call(scene.cluster, "KMS.EnableKey", KeyId=scene.lock_with_an_intent())
         assert scene.outcome(OTHER, THIRD) == [1, 1]
 
 
 @pytest.mark.parametrize("wants_backup", [False, True])
-def test_a_locked_table_is_deleted_with_its_mark(tmp_path, wants_backup):
+def test_a_locked_table_is_deleted_with_its_intent(tmp_path, wants_backup):
     with staged(tmp_path) as scene:
         if wants_backup:
             scene.recover_to_any_time(OTHER)
-        scene.lock_with_a_mark()
+        scene.lock_with_an_intent()
         scene.begin_deletion(OTHER)
         scene.run(2.0)
         assert (OTHER in scene.view.tables) == wants_backup
@@ -278,10 +278,10 @@ def test_a_stream_that_ends_has_the_part_whose_commit_was_late(tmp_path, end):
         assert all("EndingSequenceNumber" in each["SequenceNumberRange"] for each in shards)
 
 
-def test_a_locked_tables_stream_ends_without_its_mark(tmp_path):
+def test_a_locked_tables_stream_ends_without_its_intent(tmp_path):
     with staged(tmp_path) as scene:
         add_stream(scene)
-        scene.lock_with_a_mark()
+        scene.lock_with_an_intent()
         scene.delete(OTHER)
         assert [row.status for row in scene.view.streams.values()] == ["DISABLED"]
 

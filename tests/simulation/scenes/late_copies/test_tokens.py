@@ -128,10 +128,10 @@ SCENARIOS = (another_entry, other_entries_at_once, table_made_anew, new_index)
 
 
 @pytest.mark.parametrize("operation", ["TransactWriteItems", "ExecuteTransaction"])
-@pytest.mark.parametrize("has_marks", [False, True])
-def test_a_token_names_one_request(counters, monkeypatch, operation, has_marks):
+@pytest.mark.parametrize("has_intents", [False, True])
+def test_a_token_names_one_request(counters, monkeypatch, operation, has_intents):
     shop = Shop(counters, operation)
-    if has_marks:
+    if has_intents:
         monkeypatch.setattr(JointRoutes, "is_worth_trying", no)
     for count, scenario in enumerate(SCENARIOS, 1):
         scenario(shop)

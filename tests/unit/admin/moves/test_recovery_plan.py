@@ -240,7 +240,7 @@ def test_the_plan_says_what_becomes_of_keys_backups_and_triggers():
 
 
 @pytest.mark.parametrize(
-    ("lost", "has_decision", "has_mark", "is_listed"),
+    ("lost", "has_decision", "has_intent", "is_listed"),
     [
         ("primary", False, True, True),
         ("primary", True, True, False),
@@ -252,14 +252,14 @@ def test_the_plan_says_what_becomes_of_keys_backups_and_triggers():
     ],
 )
 def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
-    lost, has_decision, has_mark, is_listed
+    lost, has_decision, has_intent, is_listed
 ):
     items = {encode_key(TABLE_ID, TABLE.key_schema, {"pk": {"S": each}}): each for each in "ab"}
     primary, other = sorted(items)
     first, second = ("ABC" if lost == each else "ADE" for each in ("primary", "participant"))
     places = [(1, LOW, other, first), (2, other, HIGH, second)]
     found = survey([row(*each) for each in places], A=[held(*each) for each in places], D=[], E=[])
-    for group in [1] * has_decision + [2] * has_mark:
+    for group in [1] * has_decision + [2] * has_intent:
         found.disks["A"].transactions.add(
             group=group, id=b"\7", anchor=primary, is_decision=group == 1, keys=[other]
         ).named.add(key=other, attributes=encode_item({"pk": {"S": items[other]}}))

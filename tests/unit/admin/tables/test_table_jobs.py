@@ -217,7 +217,7 @@ def test_a_table_is_deleted_with_all_it_had():
 @pytest.mark.parametrize(
     "version", [1, LAST_VERSION + 1], ids=["plain", "after an undone deletion"]
 )
-def test_a_decision_keeps_its_partition_behind_a_fence_and_a_mark_does_not(version):
+def test_a_decision_keeps_its_partition_behind_a_fence_and_an_intent_does_not(version):
     async def scenario(control):
         await control.created()
         control.nodes.rules[1] = TableRules(version, ["pk"])

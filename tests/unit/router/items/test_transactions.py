@@ -39,7 +39,7 @@ from proto.wire.transaction_messages import (
 )
 from router.transactions.endings import cancelled
 from router.transactions.partition_requests import ask_partition
-from router.transactions.read_coordinator import MARKED_PAUSES_S
+from router.transactions.read_coordinator import INTENT_PAUSES_S
 from router.transactions.write_coordinator import ATTEMPTS_MAX
 from runtime.cluster.catalog import CatalogUnavailable
 from tests.unit.router.harness import Harness, partitions, table
@@ -221,7 +221,7 @@ def test_a_transaction_that_meets_another_in_one_partition(harness):
 
 def test_a_read_that_always_meets_a_transaction_is_cancelled(harness):
     harness.put({"pk": {"S": "a"}})
-    changing = [lambda id_: Together(id_, [None, None], [1, CHANGING])] * (len(MARKED_PAUSES_S) + 1)
+    changing = [lambda id_: Together(id_, [None, None], [1, CHANGING])] * (len(INTENT_PAUSES_S) + 1)
     harness.storage.weather = list(changing)
     gets = {"TransactItems": [get("a"), get("b")]}
     status, body = harness.request("TransactGetItems", gets)
@@ -467,7 +467,7 @@ def test_items_are_read_together_while_their_partition_is_split(asked):
     assert [answer["Item"]["pk"]["S"] for answer in body["Responses"]] == names
 
 
-def test_a_partition_that_is_split_while_it_has_a_mark_is_told_in_both_parts():
+def test_a_partition_that_is_split_while_it_has_an_intent_is_told_in_both_parts():
     harness = Harness().add_table(count=1).add_table(table("First", table_id=299), first_group=20)
     names = [str(number) for number in range(20)]
     harness.storage.weather = [None, None, lambda _: harness.split(partitions(300, 2)[0].end)]

@@ -153,26 +153,26 @@ def test_a_replica_that_starts_from_a_checkpoint_has_the_fence(world):
 
 
 def test_a_prepared_transaction_ends_behind_the_fence_and_no_other_begins(world):
-    mark = prepare(world, put("c")).position
+    intent = prepare(world, put("c")).position
     configured(world, fence=FENCED)
-    assert step(world, PREPARE, put("c"), primary=b"a").position == mark
+    assert step(world, PREPARE, put("c"), primary=b"a").position == intent
     assert is_fenced(prepare(world, put("d"), transaction=OTHER))
     assert is_fenced(decide(world, put("d"), transaction=OTHER))
     assert isinstance(step(world, ASK, transaction=OTHER), Written)
     assert not report(world).is_final
-    assert isinstance(commit(world, mark), Written)
+    assert isinstance(commit(world, intent), Written)
     assert read(world, "c", strong=False) == item("c")
     assert report(world).is_final
 
 
 def test_a_table_that_is_being_deleted_treats_transactions_as_a_fence_does(world):
     """Its last backup and its other regions have been promised all that was acknowledged."""
-    mark = prepare(world, put("c")).position
+    intent = prepare(world, put("c")).position
     configured(world, is_closing=True)
     assert is_fenced(prepare(world, put("d"), transaction=OTHER))
     assert is_fenced(decide(world, put("d"), transaction=OTHER, participants=[]))
     assert is_fenced(decide(world, put("d"), transaction=OTHER))
-    assert isinstance(commit(world, mark), Written)
+    assert isinstance(commit(world, intent), Written)
     assert (read(world, "c"), read(world, "d")) == (item("c"), None)
 
 

@@ -100,8 +100,8 @@ def test_held_writes_are_bounded(monkeypatch):
     assert settle(world) == [(Written, held), (Written, behind)]
 
 
-def step(world, kind, *actions, mark=0):
-    step = TransactionStep(kind, b"t" * 16, [b"b"], mark, primary=b"a")
+def step(world, kind, *actions, intent=0):
+    step = TransactionStep(kind, b"t" * 16, [b"b"], intent, primary=b"a")
     world.replica.on_write(world.link, Write(world.next_id(), 7, b"", list(actions), step=step))
 
 
@@ -125,7 +125,7 @@ def test_a_commit_that_was_acknowledged_waits_for_no_held_write():
     step(world, PREPARE, put("b"))  # a late copy, which waits behind that write
     settle(world)
     assert world.replica.queued_writes == 2
-    step(world, COMMIT, mark=world.replica.transactions.prepared[b"t" * 16].mark)
+    step(world, COMMIT, intent=world.replica.transactions.prepared[b"t" * 16].intent)
     world.environment.advance(0.01)
     settle(world)
     assert not world.replica.transactions.prepared

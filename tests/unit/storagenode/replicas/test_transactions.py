@@ -1,4 +1,4 @@
-"""Steps of transactions at a participant: marks, decisions, tokens, and what all others see of them."""
+"""Steps of transactions at a participant: intents, decisions, tokens, and what all others see of them."""
 
 import msgspec
 import pytest
@@ -30,7 +30,7 @@ from proto.wire.transaction_messages import (
 from storagenode.engines.engine import TOKENS
 from storagenode.replicas.leading.deferred_steps import WAIT_S
 from storagenode.replicas.log_entries import decode_state, encode_state
-from storagenode.replicas.reads.reading import BEHIND_WAIT_S, MARKED_WAIT_S
+from storagenode.replicas.reads.reading import BEHIND_WAIT_S, INTENT_WAIT_S
 from storagenode.transactions import transaction_state
 from tests.support.partition import ABSENT, World, delete, get, item, put, read, update
 
@@ -82,8 +82,8 @@ def decide(world, *actions, transaction=T, **members):
     return step(world, DECIDE, *actions, transaction=transaction, **members)
 
 
-def commit(world, mark, **members):
-    return step(world, COMMIT, mark=mark, **members)
+def commit(world, intent, **members):
+    return step(world, COMMIT, intent=intent, **members)
 
 
 def shown(answer):
@@ -109,8 +109,8 @@ def test_what_is_prepared_is_seen_by_nobody_until_it_is_committed(world):
     assert world.replica.item_count == 3
 
 
-def test_a_write_that_meets_a_mark_is_refused_and_one_beside_it_is_not(world):
-    mark = prepare(world, more("b"), Action(CHECK, b"c", b"{}")).position
+def test_a_write_that_meets_an_intent_is_refused_and_one_beside_it_is_not(world):
+    intent = prepare(world, more("b"), Action(CHECK, b"c", b"{}")).position
     for action in (put("b"), more("b"), delete("b"), put("c")):
         answer = world.written(action) if action is None else None
         world.write(action)
@@ -121,7 +121,7 @@ def test_a_write_that_meets_a_mark_is_refused_and_one_beside_it_is_not(world):
             "Transaction is ongoing for the item",
         )
     assert isinstance(world.written(put("e")), Written)
-    step(world, CANCEL, mark=mark)
+    step(world, CANCEL, intent=intent)
     assert isinstance(world.written(put("b", n={"N": "9"})), Written)
     assert isinstance(world.written(put("c")), Written)
     assert read(world, "b") == item("b", n={"N": "9"})
@@ -138,7 +138,7 @@ def test_transactions_that_meet_are_told_item_by_item(world):
     ]
 
 
-def test_a_refusal_by_a_mark_that_is_only_proposed_waits_for_it(world):
+def test_a_refusal_by_an_intent_that_is_only_proposed_waits_for_it(world):
     assert ask(world, PREPARE, more("b"), primary=b"b") == []
     world.group.synced()
     world.write(put("b"))
@@ -150,7 +150,7 @@ def test_a_refusal_by_a_mark_that_is_only_proposed_waits_for_it(world):
     assert refused.code == "TransactionConflictException"
 
 
-def test_a_mark_that_is_lost_with_its_leader_is_no_mark(world):
+def test_an_intent_that_is_lost_with_its_leader_is_no_intent(world):
     assert ask(world, PREPARE, more("b"), primary=b"b") == []
     world.group.follow()
     world.link.take()
@@ -199,20 +199,20 @@ def test_a_try_returns_the_outcome_and_changes_nothing(world):
     assert not world.replica.transactions
 
 
-def test_a_late_prepare_makes_a_mark_that_a_commitment_does_not_mean(world):
-    mark = prepare(world, more("b")).position
-    step(world, CANCEL, mark=mark)
+def test_a_late_prepare_makes_an_intent_that_a_commitment_does_not_mean(world):
+    intent = prepare(world, more("b")).position
+    step(world, CANCEL, intent=intent)
     late = prepare(world, more("b")).position
-    assert late > mark
-    commit(world, mark)
+    assert late > intent
+    commit(world, intent)
     assert read(world, "b") == item("b", n={"N": "1"})
-    assert world.replica.transactions.prepared[T].mark == late
+    assert world.replica.transactions.prepared[T].intent == late
 
 
 def test_a_participant_does_its_part_once(world):
-    mark = prepare(world, more("c")).position
+    intent = prepare(world, more("c")).position
     for _ in range(3):
-        assert isinstance(commit(world, mark, keys=[b"c"]), Written)
+        assert isinstance(commit(world, intent, keys=[b"c"]), Written)
     assert read(world, "c") == item("c", n={"N": "2"})
     assert isinstance(world.written(put("c")), Written)
 
@@ -223,14 +223,14 @@ def test_late_copies_of_both_steps_undo_no_write_while_the_commitment_is_only_pr
         world.environment.advance(WAIT_S)
         world.group.synced()
 
-    mark = prepare(world, more("b")).position
-    ask(world, COMMIT, mark=mark)
+    intent = prepare(world, more("b")).position
+    ask(world, COMMIT, intent=intent)
     propose()
     world.write(put("b", n={"N": "9"}))
     propose()
     ask(world, PREPARE, more("b"), primary=b"a")
     propose()
-    ask(world, COMMIT, mark=mark)
+    ask(world, COMMIT, intent=intent)
     propose()
     world.group.commit()
     world.link.take()
@@ -352,14 +352,14 @@ def test_a_late_decision_is_refused_when_its_router_is_forgotten(world):
     step(world, ASK, timestamp=70)  # an older transaction, at a participant with a fast clock
     state, most = world.replica.transactions, transaction_state.GIVEN_UP_MAX
     for count in range(1, 10_001):
-        state.change([transaction_state.GivenUp(count.to_bytes(8) + bytes(8), marked_us=60)], 0)
+        state.change([transaction_state.GivenUp(count.to_bytes(8) + bytes(8), intent_us=60)], 0)
         assert (state.is_given_up(T), len(state.given_up)) == (count < most, min(count + 1, most))
     assert state.divide(b"z").floor_us == 70
     stored = decode_state(encode_state(world.replica.capture().state))
     copy = World(engine=world.engine, state=stored, index=world.group.index, term=world.group.term)
-    refusal = decide(copy.lead(), put("c"), timestamp=99, oldest_mark_us=70)
+    refusal = decide(copy.lead(), put("c"), timestamp=99, oldest_intent_us=70)
     assert (refusal.outcome, refusal.timestamp) == (CANCELLED, 70)
-    later = decide(copy, put("c"), transaction=ELSEWHERE_BEGUN, timestamp=99, oldest_mark_us=71)
+    later = decide(copy, put("c"), transaction=ELSEWHERE_BEGUN, timestamp=99, oldest_intent_us=71)
     assert isinstance(later, Written)
 
 
@@ -369,8 +369,8 @@ def test_what_an_older_release_has_given_up_is_read():
     assert transaction_state.Transactions(state).is_given_up(T)
 
 
-def test_marks_decisions_and_what_was_given_up_go_with_the_state(world):
-    mark = prepare(world, more("b")).position
+def test_intents_decisions_and_what_was_given_up_go_with_the_state(world):
+    intent = prepare(world, more("b")).position
     decide(world, put("c"), transaction=ELSEWHERE_BEGUN)
     step(world, ASK, transaction=OTHER)
     state = decode_state(encode_state(world.replica.capture().state))
@@ -382,7 +382,7 @@ def test_marks_decisions_and_what_was_given_up_go_with_the_state(world):
     copy.write(put("b"), request_id=b"another" + bytes(9))
     copy.environment.turn()
     assert copy.link.take()[0].code == "TransactionConflictException"
-    assert isinstance(commit(copy, mark), Written)
+    assert isinstance(commit(copy, intent), Written)
     assert read(copy, "b") == item("b", n={"N": "2"})
 
 
@@ -434,12 +434,12 @@ def test_the_version_of_an_absent_item_is_the_same_in_every_process(world):
 
 
 def test_what_will_change_is_told_and_what_is_only_checked_is_not(world):
-    mark = prepare(world, more("b"), Action(CHECK, b"c", b"{}")).position
+    intent = prepare(world, more("b"), Action(CHECK, b"c", b"{}")).position
     versions = together(world, "b", "c").versions
     assert versions[0] == CHANGING
     assert versions[1] != CHANGING
     # Committed and not applied yet: the old item is still what is read, so it must not count.
-    ask(world, COMMIT, mark=mark)
+    ask(world, COMMIT, intent=intent)
     assert together(world, "b").versions == [CHANGING]
     world.environment.turn()
     world.group.commit()
@@ -451,12 +451,12 @@ def test_what_will_change_is_told_and_what_is_only_checked_is_not(world):
 
 
 def test_a_commit_is_acknowledged_before_it_is_done_and_reads_wait_for_it(world):
-    mark = prepare(world, more("b")).position
+    intent = prepare(world, more("b")).position
     get(world, "b")
     assert isinstance(world.link.take()[0], Value)  # nobody can know of a decision yet
-    assert isinstance(ask(world, COMMIT, mark=mark)[0], StepReceived)
+    assert isinstance(ask(world, COMMIT, intent=intent)[0], StepReceived)
     get(world, "b")
-    get(world, "b", strong=False, after=mark)
+    get(world, "b", strong=False, after=intent)
     assert world.link.take() == []
     get(world, "c")
     assert isinstance(world.link.take()[0], Value)
@@ -471,15 +471,15 @@ def test_a_commit_is_acknowledged_before_it_is_done_and_reads_wait_for_it(world)
 
 
 def test_an_acknowledged_step_is_applied_with_the_next_entry_or_soon(world):
-    mark = prepare(world, more("b")).position
-    ask(world, COMMIT, mark=mark)
+    intent = prepare(world, more("b")).position
+    ask(world, COMMIT, intent=intent)
     assert not world.group.proposals
     world.environment.advance(WAIT_S)
     assert len(world.group.proposals) == 1
     world.group.commit()
     world.link.take()
-    mark = prepare(world, more("b")).position
-    ask(world, COMMIT, mark=mark)
+    intent = prepare(world, more("b")).position
+    ask(world, COMMIT, intent=intent)
     world.write(more("b"))
     world.environment.turn()
     assert len(world.group.proposals) == 1
@@ -489,35 +489,35 @@ def test_an_acknowledged_step_is_applied_with_the_next_entry_or_soon(world):
 
 
 def test_a_leader_whose_lease_is_in_doubt_says_nothing_before_it_is_done(world):
-    mark = prepare(world, more("b")).position
+    intent = prepare(world, more("b")).position
     world.group.lease = False
-    assert ask(world, COMMIT, mark=mark) == []
+    assert ask(world, COMMIT, intent=intent) == []
 
 
 def test_a_new_leader_shows_nothing_that_an_earlier_one_may_have_committed(world):
-    mark = prepare(world, more("b")).position
-    assert world.replica.deciding.age_s(T, mark) < ABANDONED_S
-    ask(world, COMMIT, mark=mark)
+    intent = prepare(world, more("b")).position
+    assert world.replica.deciding.age_s(T, intent) < ABANDONED_S
+    ask(world, COMMIT, intent=intent)
     world.group.follow()
     world.link.take()
     world.group.lead()
-    assert world.replica.deciding.age_s(T, mark) >= ABANDONED_S
+    assert world.replica.deciding.age_s(T, intent) >= ABANDONED_S
     get(world, "b")
     assert world.link.take() == []
-    world.environment.advance(MARKED_WAIT_S)
+    world.environment.advance(INTENT_WAIT_S)
     assert isinstance(world.link.take()[0], Unavailable)
     get(world, "b")
-    ask(world, COMMIT, mark=mark)
+    ask(world, COMMIT, intent=intent)
     world.group.commit()
     assert shown(world.link.take()[0]) == item("b", n={"N": "2"})
 
 
-def test_a_follower_shows_no_marked_item_to_who_may_have_seen_a_newer_one(world):
-    mark = prepare(world, more("b")).position
+def test_a_follower_shows_no_item_with_an_intent_to_who_may_have_seen_a_newer_one(world):
+    intent = prepare(world, more("b")).position
     world.group.follow()
     get(world, "b", strong=False)
     assert isinstance(world.link.take()[0], Value)
-    get(world, "b", strong=False, after=mark)
+    get(world, "b", strong=False, after=intent)
     assert world.link.take() == []
     world.environment.advance(BEHIND_WAIT_S)
     assert isinstance(world.link.take()[0], Behind)
@@ -527,7 +527,7 @@ def test_too_much_is_not_read(world):
     assert len(together(world, "b", "c", size_max=10).records) == 1
 
 
-def test_a_plain_read_is_not_held_up_by_a_mark(world):
+def test_a_plain_read_is_not_held_up_by_an_intent(world):
     prepare(world, more("b"))
     get(world, "b")
     (answer,) = world.link.take()
@@ -546,14 +546,14 @@ def test_a_commit_that_fills_several_entries_does_each_action_once(is_deposed):
     world, keys = World(feed=True).lead(), "bcdefghi"
     for key in keys:
         world.written(put(key, v={"S": "x" * 300_000}))
-    mark = prepare(world, *map(put, keys[::2]), *map(delete, keys[1::2])).position
-    ask(world, COMMIT, mark=mark)
+    intent = prepare(world, *map(put, keys[::2]), *map(delete, keys[1::2])).position
+    ask(world, COMMIT, intent=intent)
     world.group.commit(1)
     assert len(keys) < world.replica.feed_position < 2 * len(keys)
     if is_deposed:
         world.group.follow()
         world.group.lead()
-        ask(world, COMMIT, mark=mark)
+        ask(world, COMMIT, intent=intent)
     number = get(world, "i")
     assert not world.link.take()
     while world.group.proposals:
@@ -624,11 +624,11 @@ def test_a_partition_doubts_the_decisions_from_its_last_entry_until_some_time_af
     assert transaction_state.after_loss(state, 30, end + 1).doubted_us[0] == 30
 
 
-def test_each_part_of_a_split_mark_would_find_a_receipt(world):
+def test_each_part_of_a_split_intent_would_find_a_receipt(world):
     world.replica.leadership.transactions._view.doubted_us = (0, 1 << 62)
-    mark = prepare(world, more("b"), more("c")).position
-    assert isinstance(commit(world, mark), Written)
+    intent = prepare(world, more("b"), more("c")).position
+    assert isinstance(commit(world, intent), Written)
     for keys in ([b"b", b"c"], [b"b"], [b"c"]):
-        assert isinstance(commit(world, mark, keys=keys), Written)
-    assert commit(world, mark + 1).code == PART_LOST
+        assert isinstance(commit(world, intent, keys=keys), Written)
+    assert commit(world, intent + 1).code == PART_LOST
     assert isinstance(commit(world, 0), Written), "a question for the position"

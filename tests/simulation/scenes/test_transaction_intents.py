@@ -1,4 +1,4 @@
-"""Transactions with marks, at moments that random faults seldom hit.
+"""Transactions with intents, at moments that random faults seldom hit.
 
 Each scenario must hold, and must fail when its rule is switched off (`clusters.mutations.transactions`).
 """
@@ -21,7 +21,7 @@ from tests.simulation.scenes.counters import Counters, place
 
 
 @pytest.fixture(autouse=True)
-def with_marks_and_checkpoints() -> Iterator[None]:
+def with_intents_and_checkpoints() -> Iterator[None]:
     checkpoints = storagenode.replicas.checkpoints
     patches = (
         (JointRoutes, "is_worth_trying", no),
@@ -40,7 +40,7 @@ def restart_nodes(counters: Counters) -> None:
     counters.wait(lambda: counters.leader(counters.low) and counters.leader(counters.high))
 
 
-def has_mark(counters: Counters) -> bool:
+def has_intent(counters: Counters) -> bool:
     return bool(counters.replica(counters.high).transactions.prepared)
 
 
@@ -61,7 +61,7 @@ def acknowledge_with_commit_lost(counters: Counters) -> None:
 def decision_arrives_after_a_restart(counters: Counters) -> None:
     before = counters.values()
     request, _, _ = counters.hold(DECIDE)
-    counters.wait(lambda: not has_mark(counters))  # the participant has had it given up
+    counters.wait(lambda: not has_intent(counters))  # the participant has had it given up
     counters.world.run(counters.world.now + 1.0)  # a checkpoint takes that entry's place
     restart_nodes(counters)
     answers: list[Answer] = []
@@ -77,8 +77,8 @@ def test_a_distant_coordinator_has_more_time(tmp_path, monkeypatch) -> None:
         counters = Counters(*stage)
         counters.hold(DECIDE)
         counters.world.run(counters.world.now + 2.0)
-        assert has_mark(counters)
-        counters.wait(lambda: not has_mark(counters))
+        assert has_intent(counters)
+        counters.wait(lambda: not has_intent(counters))
 
 
 def token_is_repeated_to_a_new_leader(counters: Counters) -> None:
@@ -99,7 +99,7 @@ def participant_asks_after_the_answer(counters: Counters) -> None:
     # The participant asks first: the primary's own reminder is late.
     late = mock.AsyncMock(return_value=Unavailable(0, "late"))
     with mock.patch.object(TransactionResolver, "_commit", late):
-        counters.wait(lambda: not has_mark(counters))
+        counters.wait(lambda: not has_intent(counters))
     assert counters.values() == (low + 1, high + 1), "harm"
 
 
@@ -108,7 +108,7 @@ def new_leader_is_read_before_it_has_asked(counters: Counters) -> None:
     acknowledge_with_commit_lost(counters)
     with mutated(((TransactionResolver, "look", nothing),)):
         restart_nodes(counters)
-        assert has_mark(counters)
+        assert has_intent(counters)
         assert read_high(counters) is None, "harm"
     assert counters.values() == (low + 1, high + 1)
 
