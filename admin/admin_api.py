@@ -296,7 +296,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         view = await self._view_with_own(request.table_name, context, _ELSEWHERE)
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         status = await self._status(view, reports, request.table_name, {})
-        keys = KeyReader(self._client, view)
+        keys = KeyReader(self._catalog, self._client)
         answer = await hot_partitions(self._nodes, keys, view, status.partitions, request)
         answer.tables.extend(table_uses(view, await fetch_usage(self._client), request.table_name))
         return answer

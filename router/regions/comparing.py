@@ -21,7 +21,7 @@ class Comparisons:
 
     def _reader(self, entry: TableEntry) -> VersionReader:
         services = self._services
-        return VersionReader(services.client, services.catalog.view, entry.table_id, services.now)
+        return VersionReader(services.catalog, services.client, entry.description, services.now)
 
     async def digests(
         self, entry: TableEntry, request: replication_pb2.DigestsRequest

@@ -3,15 +3,15 @@
 A storage node reads only one short page at a time. Joining them here saves round trips between the regions.
 """
 
-from typing import Final, Protocol
+from typing import Final
 
 from catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import PullRequest, PullResponse
-from proto.wire.messages import Answer, Refused
 from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage
-from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.item_versions import TIMEOUT_S, NotReadable, TableKeys
-from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
+from runtime.cluster.item_versions import NotReadable, TableKeys
+from runtime.cluster.table_client import TableClient
 from runtime.cluster.table_rules import repair_rule
 
 RANGES_MAX: Final = 256
@@ -22,15 +22,12 @@ BYTES_MAX: Final = 512 << 10
 """An answer ends with the page that reaches one of these limits."""
 
 
-class _Client(Protocol):
-    """The part of `client.ClusterClient` that pulls use."""
-
-    async def request(self, request: AskRepair, timeout_s: float) -> Answer:
-        """The final answer."""
-
-
 async def answer_pull(
-    client: _Client, view: CatalogView, table: TableDescription, request: PullRequest, now_us: int
+    catalog: CatalogClient,
+    client: GroupClient,
+    table: TableDescription,
+    request: PullRequest,
+    now_us: int,
 ) -> PullResponse:
     """Answer for the request's first ranges. The request is used up.
 
@@ -45,9 +42,15 @@ async def answer_pull(
     _complete_ranges(request, keys)
     bytes_max = min(request.bytes_max, BYTES_MAX)
     response = PullResponse(now_us=now_us)
+    source = TableClient(catalog, client, table, NotReadable)
     for number in range(PAGES_MAX):
         request.bytes_max = max(bytes_max - response.ByteSize(), 0)
-        page = await _ask(client, view, table.table_id, request)
+        answer, _ = await source.ask(
+            keys.full(request.ranges[0].start),
+            lambda row: AskRepair(0, row.group, request.SerializeToString()),
+            RepairPage,
+        )
+        page = PullResponse.FromString(answer.response)
         response.differs.extend(page.differs)
         response.versions.extend(page.versions)
         response.upto = page.upto
@@ -72,19 +75,3 @@ def _complete_ranges(request: PullRequest, keys: TableKeys) -> None:
         if not at <= keys.full(each.start) < keys.full_end(each.end):
             raise NotReadable("the ranges are empty, or out of order")
         at = keys.full_end(each.end)
-
-
-async def _ask(
-    client: _Client, view: CatalogView, table_id: int, request: PullRequest
-) -> PullResponse:
-    if refusal := key_refusal(view, table_id):
-        raise NotReadable(refusal)
-    row = view.partitions(table_id).find(TableKeys(table_id).full(request.ranges[0].start))
-    if row is not None:
-        asked = AskRepair(0, row.group, request.SerializeToString())
-        answer = await client.request(asked, TIMEOUT_S)
-        if isinstance(answer, RepairPage):
-            return PullResponse.FromString(answer.response)
-        if isinstance(answer, Refused):
-            raise NotReadable(answer.message or answer.code)
-    raise NotReadable("a partition of the source does not answer")

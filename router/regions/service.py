@@ -276,7 +276,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             table = self._row(request)
             _check_keys(table, request.global_id)
             self._check_writer(request)
-            return await answer_pull(services.client, services.catalog.view, table, request, now_us)
+            return await answer_pull(services.catalog, services.client, table, request, now_us)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
         except NotReadable as error:

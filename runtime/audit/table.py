@@ -9,21 +9,17 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-import msgspec
-
-from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.items import Item, encode_item, normalise_item
+from datamodel.items.items import Item, decode_item, encode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema, encode_key
-from proto.wire.messages import PUT, Action, Page, Query, Write, Written
+from proto.wire.messages import PUT, Action
 from runtime.audit.trail import Entry
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.groups import GroupClient
+from runtime.cluster.table_client import TableClient
 
 RETENTION_S: Final = 90 * 86_400
 """How long after an event its `expires` is. It has an effect only if the table's time to live names it."""
-WRITE_ITEMS_MAX: Final = 100
-TIMEOUT_S: Final = 5.0
 PAGE_BYTES: Final = 128 << 10
 
 _DAY_S: Final = 86_400
@@ -44,26 +40,22 @@ class TrailTable:
         self._client = client
 
     async def write(self, entries: Sequence[Entry]) -> None:
-        """Store entries. Writing one again changes nothing."""
-        for first in range(0, len(entries), WRITE_ITEMS_MAX):
-            table = self._table()
-            by_group: dict[int, list[Action]] = {}
-            for entry in entries[first : first + WRITE_ITEMS_MAX]:
-                item, size = normalise_item(
-                    {
-                        **_key(entry.time_s, entry.event_id),
-                        "event": {"S": entry.line.decode().rstrip()},
-                        "expires": {"N": str(int(entry.time_s) + RETENTION_S)},
-                    }
-                )
-                key = encode_key(table.table_id, table.key_schema, item)
-                action = Action(PUT, key, encode_item(item), size)
-                by_group.setdefault(self._partition(table, key).group, []).append(action)
-            for group, actions in by_group.items():
-                write = Write(0, group, self._client.next_request_id(), actions)
-                answer = await self._client.request(write, TIMEOUT_S)
-                if not isinstance(answer, Written):
-                    raise self._failure(answer)
+        """Store entries, also while the table is locked. Writing one again changes nothing."""
+        table, actions = self._table(), {}
+        for entry in entries:
+            item, size = normalise_item(
+                {
+                    **_key(entry.time_s, entry.event_id),
+                    "event": {"S": entry.line.decode().rstrip()},
+                    "expires": {"N": str(int(entry.time_s) + RETENTION_S)},
+                }
+            )
+            key = encode_key(table.table_id, table.key_schema, item)
+            actions[key] = Action(PUT, key, encode_item(item), size)
+        # Whoever can disable the table's key must not be able to stop the trail.
+        refused = await self._client_of(table).write(list(actions.values()), even_if_locked=True)
+        if refused:
+            raise OSError(f"table {self._name} refuses an event: {refused[0].code}")
 
     async def read(self, since_s: float, until_s: float) -> AsyncIterator[list[str]]:
         """Yield pages of the events from `since_s` on and before `until_s`, the oldest first."""
@@ -78,9 +70,9 @@ class TrailTable:
                 encode_key(table.table_id, table.key_schema, key) for key in (first, last)
             )
             while start < end:
-                events, start = await self._read_page(table, start, end)
-                if events:
-                    yield events
+                bodies, start, end = await self._client_of(table).page(start, end, PAGE_BYTES)
+                if bodies:
+                    yield [decode_item(each).get("event", {}).get("S", "") for each in bodies]
             since_s = midnight_s
 
     async def read_back(self, before: str, latest_s: float) -> AsyncGenerator[tuple[str, bytes]]:
@@ -101,39 +93,16 @@ class TrailTable:
                 for bound in ("0", last or "24")
             )
             while start < end:
-                rows = self._catalog.view.partitions(table.table_id)
-                partition = next((each for each in rows if each.start < end <= each.end), None)
-                if partition is None:
-                    raise OSError(f"a partition of table {self._name} is not known yet")
-                low = max(start, partition.start)
-                query = Query(0, partition.group, low, end, True, True, 0, PAGE_BYTES)
-                page = await self._client.request(query, TIMEOUT_S)
-                if not isinstance(page, Page):
-                    raise self._failure(page)
-                for item in msgspec.json.decode(b"[%b]" % page.items):
+                bodies, start, end = await self._client_of(table).page(
+                    start, end, PAGE_BYTES, reverse=True
+                )
+                for item in map(decode_item, bodies):
                     place = f"{item['pk']['S']} {item['sk']['S']}"
                     yield place, item.get("event", {}).get("S", "").encode()
-                end = low
-                if page.last is not None:
-                    end = encode_key(
-                        table.table_id, table.key_schema, msgspec.json.decode(page.last)
-                    )
             day_s, last = day_s - _DAY_S, ""
 
-    async def _read_page(
-        self, table: TableDescription, start: bytes, end: bytes
-    ) -> tuple[list[str], bytes]:
-        partition = self._partition(table, start)
-        end = min(end, partition.end)
-        page = await self._client.request(Query(0, partition.group, start, end, True), TIMEOUT_S)
-        if not isinstance(page, Page):
-            raise self._failure(page)
-        items = msgspec.json.decode(b"[%b]" % page.items)
-        if page.last is not None:
-            end = (
-                encode_key(table.table_id, table.key_schema, msgspec.json.decode(page.last)) + b"\0"
-            )
-        return [item.get("event", {}).get("S", "") for item in items], end
+    def _client_of(self, table: TableDescription) -> TableClient:
+        return TableClient(self._catalog, self._client, table, OSError)
 
     def _table(self) -> TableDescription:
         table = self._catalog.view.tables.get(self._name)
@@ -148,12 +117,3 @@ class TrailTable:
                 f"table {self._name} must have the string keys pk and sk, and no local index"
             )
         return table
-
-    def _partition(self, table: TableDescription, key: bytes) -> PartitionRow:
-        partition = self._catalog.view.partitions(table.table_id).find(key)
-        if partition is None:
-            raise OSError(f"a partition of table {self._name} is not known yet")
-        return partition
-
-    def _failure(self, answer: object) -> OSError:
-        return OSError(f"a partition of table {self._name} answered {type(answer).__name__}")

@@ -7,36 +7,28 @@ table's number, which differs between regions. The empty key stands for the tabl
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.rows import PartitionRow
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
-from proto.wire.messages import Answer, Query, Stats, StatsReply
+from proto.wire.messages import Stats, StatsReply
 from proto.wire.region_messages import AskVersions, ItemState, Versions
-from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 from runtime.cluster.key_names import KeyReader
+from runtime.cluster.table_client import PATIENT_TIMEOUT_S, TIMEOUT_S, TableClient
 
-TIMEOUT_S: Final = 5.0
-ATTEMPTS_MAX: Final = 20
-RETRY_S: Final = 0.25
-"""Pause before a read is retried, as after a split or a change of leader."""
+REST_S_MAX: Final = 0.25
+"""The longest pause after a page."""
 KEYS_MAX: Final = 500
 
 
 class NotReadable(Exception):
     """A partition does not answer. Asking again may help."""
-
-
-class _Client(Protocol):
-    """The part of `client.ClusterClient` that the reader uses."""
-
-    async def request(
-        self, request: AskVersions | Query | Stats, timeout_s: float, leader: bool = True
-    ) -> Answer:
-        """The final answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,27 +72,18 @@ class VersionReader:
 
     def __init__(
         self,
-        client: _Client,
-        view: CatalogView,
-        table_id: int,
+        catalog: CatalogClient,
+        client: GroupClient,
+        table: TableDescription,
         now: Callable[[], float],
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        """Create a reader.
-
-        Args:
-            client: Reaches the partitions.
-            view: Says where they are.
-            table_id: The table to read.
-            now: Monotonic seconds.
-            sleep: Waits.
-        """
-        self._client = client
-        self._view = view
-        self._table_id = table_id
+        """Create a reader. `now` returns monotonic seconds."""
+        self._catalog, self._client, self._table_id = catalog, client, table.table_id
+        self._table = TableClient(catalog, client, table, NotReadable, PATIENT_TIMEOUT_S)
         self._now = now
         self._sleep = sleep
-        self._keys = TableKeys(table_id)
+        self._keys = TableKeys(table.table_id)
 
     async def next_range(self, start: bytes, items_max: int) -> RangeDigest:
         """Return the digest of the next `items_max` items from `start` on."""
@@ -129,38 +112,27 @@ class VersionReader:
     async def states(self, keys: Sequence[bytes]) -> list[ItemState]:
         """Return the states of the given keys, deletions included, in any order."""
         found: list[ItemState] = []
-        left = [self._keys.full(key) for key in keys]
-        for _ in range(ATTEMPTS_MAX):
-            self._check_key()
-            groups: dict[int, list[bytes]] = {}
-            partitions = self._view.partitions(self._table_id)
-            for key in left:
-                row = partitions.find(key)
-                groups.setdefault(0 if row is None else row.group, []).append(key)
-            left = groups.pop(0, [])
-            for group, some in groups.items():
-                for first in range(0, len(some), KEYS_MAX):
-                    asked = some[first : first + KEYS_MAX]
-                    request = AskVersions(0, group, b"", b"", 0, keys=asked)
-                    answer = await self._client.request(request, TIMEOUT_S)
-                    if isinstance(answer, Versions):
-                        found += self._without_number(answer.listed)
-                    else:
-                        left += asked
-            if not left:
-                return found
-            await self._sleep(RETRY_S)
-        raise NotReadable("a partition does not answer")
+        left = sorted(map(self._keys.full, keys))
+
+        def request(row: PartitionRow) -> AskVersions:
+            owned = list(filter(row.owns, left[:KEYS_MAX]))
+            return AskVersions(0, row.group, b"", b"", 0, keys=owned)
+
+        while left:
+            answer, _ = await self._table.ask(left[0], request, Versions)
+            found += self._without_number(answer.listed)
+            del left[: answer.count]
+        return found
 
     async def key_attributes(self, keys: Sequence[bytes]) -> dict[bytes, Item]:
         """Return the attributes of the given keys, as far as `KeyReader` finds them."""
-        reader = KeyReader(self._client, self._view)
+        reader = KeyReader(self._catalog, self._client)
         found = await reader.attributes(map(self._keys.full, keys), strong=True)
         return {self._keys.short(key): attributes for key, attributes in found.items()}
 
     async def oldest_unsent(self, region: str) -> int | None:
         """Return the timestamp of the oldest change that a region lacks, 0 if it has all, or None if unknown."""
-        groups = [row.group for row in self._view.partitions(self._table_id)]
+        groups = [row.group for row in self._catalog.view.partitions(self._table_id)]
         answers = await asyncio.gather(
             *(self._client.request(Stats(0, group), TIMEOUT_S) for group in groups)
         )
@@ -178,10 +150,6 @@ class VersionReader:
     def _without_number(self, states: Iterable[ItemState]) -> list[ItemState]:
         return [replace(each, key=each.key[KEYSPACE_SIZE:]) for each in states]
 
-    def _check_key(self) -> None:
-        if refusal := key_refusal(self._view, self._table_id):
-            raise NotReadable(refusal)
-
     async def _ask(self, start: bytes, end: bytes, items_max: int, *, is_listed: bool) -> Versions:
         """Read the beginning of a range from the partition that owns it.
 
@@ -189,16 +157,12 @@ class VersionReader:
             NotReadable: The partition does not answer.
         """
         first, last = self._keys.full(start), self._keys.full_end(end)
-        for _ in range(ATTEMPTS_MAX):
-            self._check_key()
-            row = self._view.partitions(self._table_id).find(first)
-            if row is not None:
-                began = self._now()
-                request = AskVersions(0, row.group, first, last, items_max, is_listed)
-                answer = await self._client.request(request, TIMEOUT_S)
-                if isinstance(answer, Versions):
-                    # Leave half of the node's time to other requests.
-                    await self._sleep(min(self._now() - began, RETRY_S))
-                    return answer
-            await self._sleep(RETRY_S)
-        raise NotReadable("a partition does not answer")
+        began = self._now()
+        answer, _ = await self._table.ask(
+            first,
+            lambda row: AskVersions(0, row.group, first, last, items_max, is_listed),
+            Versions,
+        )
+        # Leave half of the node's time to other requests.
+        await self._sleep(min(self._now() - began, REST_S_MAX))
+        return answer

@@ -5,7 +5,7 @@ The reads count as no load, so looking at a hot key does not keep it hot.
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 from catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_ID
 from catalog.tables.table_descriptions import TableDescription
@@ -13,8 +13,10 @@ from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import ITEMS_PART, hashed_part, index_of_key, table_id_of
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX
 from proto.wire.messages import Answer, Page, Query
-from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.table_client import TableClient
 
 TIMEOUT_S: Final = 2.0
 READS_MAX: Final = 32
@@ -23,11 +25,8 @@ _BEHIND_HASH: Final = b"\xff" * (PARTITION_KEY_SIZE_BYTES_MAX + 1)
 """Above all that can follow the hash in a key."""
 
 
-class _Client(Protocol):
-    """The part of `client.ClusterClient` that is used."""
-
-    async def request(self, request: Query, timeout_s: float, leader: bool) -> Answer:
-        """The final answer."""
+class _NotRead(Exception):
+    """A partition does not answer, or its table is locked or gone."""
 
 
 class KeyNames(NamedTuple):
@@ -55,9 +54,8 @@ def only(attributes: Item, names: Sequence[str]) -> Item:
 class KeyReader:
     """Reads the attributes of keys of any table or index of one cluster."""
 
-    def __init__(self, client: _Client, view: CatalogView) -> None:
-        self._client = client
-        self._view = view
+    def __init__(self, catalog: CatalogClient, client: GroupClient) -> None:
+        self._catalog, self._client, self._view = catalog, client, catalog.view
 
     async def attributes(
         self,
@@ -82,12 +80,15 @@ class KeyReader:
             names = self._names(key)
             if not names.all or key in told:
                 return key, only(told.get(key, {}), names.all)
+            hashed = hashed_part(key)
             async with turns:
-                hashed = hashed_part(key)
-                found = await self._first(key, key + b"\0", names.all, strong) or await self._first(
-                    hashed, hashed + _BEHIND_HASH, names.partition, strong
-                )
-            return key, found
+                try:
+                    found = await self._first(key, key + b"\0", names.all, strong)
+                    return key, found or await self._first(
+                        hashed, hashed + _BEHIND_HASH, names.partition, strong
+                    )
+                except _NotRead:
+                    return key, {}
 
         return dict(await asyncio.gather(*map(find, dict.fromkeys(keys))))
 
@@ -102,25 +103,16 @@ class KeyReader:
 
     async def _first(self, start: bytes, end: bytes, names: Sequence[str], strong: bool) -> Item:
         """Return these attributes of the first item in a range, which may span partitions."""
-        table_id, index = table_id_of(start), index_of_key(start)
-        table, partitions = (
-            self._view.tables_by_id.get(table_id),
-            self._view.partitions(table_id, index),
-        )
-        has_parts = table is not None and not index and table.local_indexes
+        table = self._view.tables_by_id.get(table_id_of(start))
+        has_parts = table is not None and not index_of_key(start) and table.local_indexes
         placeholders = {f"#{place}": name for place, name in enumerate(names)}
-        while start < end:
-            if table_id == SYSTEM_TABLE_ID:
-                group, stop = CATALOG_GROUP, end
-            elif (row := partitions.find(start)) is not None:
-                group, stop = row.group, min(end, row.end)
-            else:
-                break
-            query = Query(
+
+        def query(group: int, stop: bytes) -> Query:
+            return Query(
                 0,
                 group,
                 start,
-                stop,
+                min(stop, end),
                 strong,
                 limit=1,
                 projection=",".join(placeholders),
@@ -128,10 +120,13 @@ class KeyReader:
                 part=ITEMS_PART if has_parts else -1,
                 passes_fence=True,
             )
-            page = await self._client.request(query, TIMEOUT_S, strong)
-            if not isinstance(page, Page):
-                break
-            if page.items:
-                return only(decode_item(page.items), names)
-            start = stop
-        return {}
+
+        page: Answer | None = None
+        if table_id_of(start) == SYSTEM_TABLE_ID:  # the catalog, which never splits
+            page = await self._client.request(query(CATALOG_GROUP, end), TIMEOUT_S, strong)
+        elif table is not None:
+            client = TableClient(self._catalog, self._client, table, _NotRead, TIMEOUT_S)
+            while start < end:
+                page, row = await client.ask(start, lambda row: query(row.group, row.end), Page)
+                start = end if page.items else row.end
+        return only(decode_item(page.items), names) if isinstance(page, Page) and page.items else {}

@@ -3,7 +3,6 @@
 Requests go straight to the partitions, so they need no permission and are counted nowhere.
 """
 
-import asyncio
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
@@ -27,27 +26,18 @@ from proto.wire.messages import (
     DELETE,
     PUT,
     Action,
-    Answer,
-    Page,
-    Query,
-    Write,
-    Written,
-    WrongPartition,
 )
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
-from runtime.cluster.groups import GroupClient, GroupRequest
+from runtime.cluster.groups import GroupClient
 from runtime.cluster.new_tables import create_system_table
+from runtime.cluster.table_client import TableClient
 
 TIMEOUT_S: Final = 4.0
-WRITE_RECORDS_MAX: Final = 100
-WRITE_BYTES_MAX: Final = 512 << 10
 PAGE_BYTES: Final = 256 << 10
 """Size of a page that is read. It is small, so that neither a storage node nor the reader is held up."""
-ATTEMPTS: Final = 4
-RETRY_S: Final = 0.1
 
 _IS_NOT_NEWER: Final = "attribute_not_exists(version) OR version <= :version"
-_HARMLESS: Final = ("None", "ConditionalCheckFailed", ConditionalCheckFailedError.code)
+_HARMLESS: Final = ("ConditionalCheckFailed", ConditionalCheckFailedError.code)
 
 
 class HistoryUnavailable(Exception):
@@ -122,7 +112,7 @@ class HistoryTable:
             raise HistoryUnavailable("history is switched off (--history-days 0)")
         table_id = self.table_id or await self._create()
         ordered = sorted(records, key=lambda record: record.version)
-        await self._send({(put := _put(table_id, each)).key: put for each in ordered}, table_id)
+        await self._send({(put := _put(table_id, each)).key: put for each in ordered})
 
     async def delete(self, topic: str, keys: Sequence[str]) -> None:
         """Remove records; those that are not there count as removed."""
@@ -138,7 +128,7 @@ class HistoryTable:
             item = _key_item(topic, key)
             encoded = encode_key(table_id, HISTORY_SCHEMA, item)
             actions[encoded] = Action(DELETE, encoded, encode_item(item))
-        await self._send(actions, table_id)
+        await self._send(actions)
 
     async def read(
         self,
@@ -173,86 +163,41 @@ class HistoryTable:
             return
         prefix = encode_key(table_id, HISTORY_SCHEMA, _key_item(topic, ""))
         start, end = prefix + first_key.encode(), prefix + (end_key.encode() or b"\xff")
-        while start < end:
-            records, start, end = await self._page(table_id, start, end, newest_first, limit)
+        async for records in self._pages(start, end, newest_first, limit):
             now_s = self._wall_clock()
             yield [each for each in records if not 0 < each.expires_s < now_s]
 
     async def walk(self) -> AsyncIterator[list[Record]]:
         """All records in pages, expired ones too."""
-        table_id = await self._find()
-        if table_id is None:
-            return
-        start, end = table_range(table_id)
+        if (table_id := await self._find()) is not None:
+            async for records in self._pages(*table_range(table_id), False, 0):
+                yield records
+
+    async def _pages(
+        self, start: bytes, end: bytes, reverse: bool, limit: int
+    ) -> AsyncIterator[list[Record]]:
+        table = self._table()
         while start < end:
-            records, start, end = await self._page(table_id, start, end, False, 0)
-            yield records
+            bodies, start, end = await table.page(start, end, PAGE_BYTES, limit, reverse=reverse)
+            yield [_record(msgspec.json.decode(body)) for body in bodies]
 
-    async def _page(
-        self, table_id: int, start: bytes, end: bytes, is_reversed: bool, limit: int
-    ) -> tuple[list[Record], bytes, bytes]:
-        """The first records of a range, or its last ones, and the range that is left."""
-        for attempt in range(ATTEMPTS):
-            partitions = self._catalog.view.partitions(table_id)
-            if is_reversed:
-                partition = next((p for p in partitions.rows if p.start < end <= p.end), None)
-            else:
-                partition = partitions.find(start)
-            if partition is not None:
-                low, high = max(start, partition.start), min(end, partition.end)
-                query = Query(0, partition.group, low, high, True, is_reversed, limit, PAGE_BYTES)
-                page = await self._ask(query)
-                if isinstance(page, Page):
-                    records = [_record(item) for item in msgspec.json.decode(b"[%b]" % page.items)]
-                    if page.last is not None:
-                        low = encode_key(table_id, HISTORY_SCHEMA, msgspec.json.decode(page.last))
-                        high = low + b"\0"
-                    return (records, start, low) if is_reversed else (records, high, end)
-            await self._refresh(attempt)
-        raise HistoryUnavailable(f"a partition of {self._subject} is not known")
+    async def _send(self, actions: dict[bytes, Action]) -> None:
+        for reason in await self._table().write(list(actions.values())):
+            if reason.code not in _HARMLESS:
+                raise HistoryUnavailable(f"a record was refused: {reason.message}")
 
-    async def _send(self, actions: dict[bytes, Action], table_id: int) -> None:
-        left = list(actions.values())
-        for attempt in range(ATTEMPTS):
-            partitions = self._catalog.view.partitions(table_id)
-            by_group: dict[int | None, list[Action]] = {}
-            for action in left:
-                partition = partitions.find(action.key)
-                by_group.setdefault(None if partition is None else partition.group, []).append(
-                    action
-                )
-            left = by_group.pop(None, [])
-            for group, of_group in by_group.items():
-                assert group is not None
-                for piece in _pieces(of_group):
-                    write = Write(0, group, self._client.next_request_id(), piece, each=True)
-                    answer = await self._ask(write)
-                    if not isinstance(answer, Written):
-                        left += piece
-                    elif refused := [r for r in answer.reasons if r.code not in _HARMLESS]:
-                        raise HistoryUnavailable(f"a record was refused: {refused[0].message}")
-            if not left:
-                return
-            await self._refresh(attempt)
-        raise HistoryUnavailable(f"a partition of {self._subject} is not known")
-
-    async def _ask(self, request: GroupRequest) -> Answer:
-        answer = await self._client.request(request, TIMEOUT_S)
-        if not isinstance(answer, Page | Written | WrongPartition):
-            raise HistoryUnavailable(f"a partition of {self._subject} says {type(answer).__name__}")
-        return answer
-
-    async def _refresh(self, attempt: int) -> None:
-        await asyncio.sleep(attempt * RETRY_S)
-        try:
-            await self._catalog.refresh_table(self._name)
-        except CatalogUnavailable as error:
-            raise HistoryUnavailable(str(error)) from error
+    def _table(self) -> TableClient:
+        """Return a client of the table, whose id the caller has just found."""
+        table = self._catalog.view.tables[self._name]
+        return TableClient(self._catalog, self._client, table, HistoryUnavailable, TIMEOUT_S)
 
     async def _find(self) -> int | None:
         """Look the table up in the stored catalog: another process may have just created it."""
         if self.table_id is None:
-            await self._refresh(0)
+            try:
+                await self._catalog.refresh_table(self._name)
+            except CatalogUnavailable as error:
+                raise HistoryUnavailable(str(error)) from error
         return self.table_id
 
     async def _create(self) -> int:
@@ -296,15 +241,3 @@ def _record(item: dict[str, dict[str, Any]]) -> Record:
         int(item[EXPIRES]["N"]) if EXPIRES in item else 0,
         int(item["version"]["N"]),
     )
-
-
-def _pieces(actions: Sequence[Action]) -> list[list[Action]]:
-    pieces: list[list[Action]] = [[]]
-    size = 0
-    for action in actions:
-        size += action.size
-        if pieces[-1] and (size > WRITE_BYTES_MAX or len(pieces[-1]) >= WRITE_RECORDS_MAX):
-            pieces.append([])
-            size = action.size
-        pieces[-1].append(action)
-    return pieces

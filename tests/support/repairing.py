@@ -105,9 +105,7 @@ class Way:
             async with asyncio.timeout(timeout):
                 await self._carry(request)
                 try:
-                    response = await answer_pull(
-                        source, source.view, source.table, copy, source.wall
-                    )
+                    response = await answer_pull(source, source, source.table, copy, source.wall)
                 except NotReadable as error:
                     raise _failure(grpc.StatusCode.FAILED_PRECONDITION, str(error)) from error
                 self.on_answer(response)
@@ -211,7 +209,11 @@ class Region(Partitions):
             self.tasks.remove(task)
             task.result()
 
-    async def request(self, request, _timeout_s):
+    async def refresh_table(self, _name):
+        """As of the catalog, which has only what was published."""
+        return self.table
+
+    async def request(self, request, _timeout_s, _leader=True):
         link, replica = FakeLink(), self.replicas[request.group]
         self.source.answer(replica, link, request)
         self.environment.turn()

@@ -63,7 +63,7 @@ class Views(Feature):
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
-        keys = KeyReader(client, catalog.view)
+        keys = KeyReader(catalog, client)
         self._heat = Heat(catalog, nodes, keys, self._surveyor, history, self._job_log, clock)
         trail = TrailReader(audit.table(catalog, client), audit.file, lambda: clock() + SKEW_S_MAX)
         self._overview: tuple[Survey | None, dict[str, Any]] = None, {}

@@ -15,14 +15,12 @@ from admin.control.tables.backfills import is_filled
 from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import decode_item, item_size
-from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, encode_key, table_range
+from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key, table_range
 from proto.wire.copy_messages import AskCopy, CopyReport
 from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, FeedPage, ReadFeed
 from proto.wire.messages import (
     Action,
     Answer,
-    Page,
-    Query,
     Refused,
     Stats,
     StatsReply,
@@ -35,12 +33,13 @@ from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.table_client import TableClient
 from runtime.cluster.table_rules import local_index_rules
 
 TIMEOUT_S: Final = 5.0
 """Timeout of a request. It outlasts an election between regions."""
 RETRY_S: Final = (0.0, 0.05, 0.1, 0.2, 0.5, *(1.0,) * 10)
-"""Pauses before a request is repeated because of a split, or of indexes that are behind."""
+"""Pauses before a write is repeated because of a split, or of indexes that are behind."""
 QUESTIONS_AT_ONCE: Final = 256
 """Maximum requests under way that have small answers. Clients wait while all partitions are asked."""
 WRITES_AT_ONCE: Final = 32
@@ -52,8 +51,6 @@ WRITE_ACTIONS_MAX: Final = 250
 WRITE_BYTES_MAX: Final = 512 << 10
 
 _AnswerT = TypeVar("_AnswerT", bound=Answer)
-
-_decode_bodies = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +81,9 @@ class Side:
         self.secret = table.key_schema.secret
         self.is_replica = table.replication is not None
         self._local_indexes = local_index_rules(table)
+        self._by_key = TableClient(
+            cluster.catalog, cluster.client, table, lambda why: NotYet(f"{cluster.name}: {why}")
+        )
 
     async def refresh(self) -> None:
         """Read the table's partitions from the catalog."""
@@ -160,32 +160,10 @@ class Side:
 
     async def scan(self, start: bytes) -> tuple[list[ScannedItem], bytes | None]:
         """Return a page of the items from a key on, as they are now, and the next page's key; None at the end."""
-        first, part = self.keyspace + start, ITEMS_PART if self._local_indexes else -1
-        for pause_s in RETRY_S:
-            row = next(row for row in await self._rows() if row.owns(first))
-            query = Query(
-                0,
-                row.group,
-                first,
-                row.end,
-                strong=True,
-                limit=PAGE_ITEMS,
-                size_limit=PAGE_BYTES,
-                part=part,
-                passes_fence=True,
-            )
-            answer = await self._cluster.client.request(query, TIMEOUT_S)
-            if not isinstance(answer, WrongPartition):
-                return self._items_of(self._expect(Page, row.group, answer), row)
-            await asyncio.sleep(pause_s)
-            await self.refresh()
-        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
-
-    def _items_of(self, page: Page, row: PartitionRow) -> tuple[list[ScannedItem], bytes | None]:
-        items = [self._scanned(bytes(body)) for body in _decode_bodies(b"[" + page.items + b"]")]
-        if page.last is not None:
-            return items, items[-1].key + b"\0"
-        return items, None if row.end == self._end else row.end[KEYSPACE_SIZE:]
+        bodies, at, end = await self._by_key.page(
+            self.keyspace + start, self._end, PAGE_BYTES, PAGE_ITEMS, passes_fence=True
+        )
+        return list(map(self._scanned, bodies)), at[KEYSPACE_SIZE:] if at < end else None
 
     def _scanned(self, body: bytes) -> ScannedItem:
         item = decode_item(body)
@@ -223,18 +201,15 @@ class Side:
 
     async def _ask_entries(self, first: bytes, keys: Sequence[bytes]) -> Versions:
         """Ask the partition that has a key for a page from there on, or for those of some keys that it has."""
-        for pause_s in RETRY_S:
-            row = next(row for row in await self._rows() if row.owns(first))
+
+        def request(row: PartitionRow) -> AskVersions:
             owned = list(filter(row.owns, keys))
-            request = AskVersions(
+            return AskVersions(
                 0, row.group, first, row.end, PAGE_ITEMS, keys=owned, is_for_copy=True
             )
-            answer = await self._cluster.client.request(request, TIMEOUT_S)
-            if not isinstance(answer, WrongPartition):
-                return self._expect(Versions, row.group, answer)
-            await asyncio.sleep(pause_s)
-            await self.refresh()
-        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
+
+        page, _ = await self._by_key.ask(first, request, Versions)
+        return page
 
     # --- writing ---
 

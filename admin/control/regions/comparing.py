@@ -316,7 +316,7 @@ async def compare_regions(
     replication = table.replication
     assert replication is not None, "it has replicas"
     own = replication.region
-    here = VersionReader(client, catalog.view, table.table_id, client.now)
+    here = VersionReader(catalog, client, table, client.now)
     remotes = {
         name: Remote(survey.peers, name, table.name, keyed_id(table)) for name in replication.peers
     }

@@ -11,8 +11,7 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.balance import final_position
 from admin.triggers.delivery.order import nearest_ancestors
 from admin.triggers.delivery.sources import Source
-from datamodel.items.items import decode_item
-from datamodel.items.key_encoding import ITEMS_PART, encode_key, table_range
+from datamodel.items.key_encoding import table_range
 from proto.wire.feed_messages import (
     DescribeFeed,
     FeedDescription,
@@ -22,9 +21,9 @@ from proto.wire.feed_messages import (
     ReadFeed,
     StreamShard,
 )
-from proto.wire.messages import Page, Query
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.table_client import TableClient
 from runtime.triggers.store import Checkpoint, FinalPosition
 
 WAIT_MS: Final = 5_000
@@ -182,51 +181,22 @@ class Feeds:
         request = ReadFeed(
             0, group, position, limit, wait_ms, shard.label, shard.first, bool(self._holder)
         )
-        return await self._ask(request, FeedPage, wait_ms / 1000)
+        self.check_key()
+        return await self._request(request, FeedPage, wait_ms / 1000)
 
     async def items(self, start: bytes, limit: int) -> tuple[list[FeedRecord], bytes | None]:
         """Return items from a keyspace key on, as if they were just inserted, and the key to go on from."""
-        view = self._view
-        table, partitions = view.tables_by_id.get(self._table_id), view.partitions(self._table_id)
-        if table is None or not partitions.rows:
+        if (table := self._view.tables_by_id.get(self._table_id)) is None:
             raise TriggerError("The table does not exist")
-        start = start or partitions.rows[0].start
-        if (partition := partitions.find(start)) is None:
-            raise TriggerError("A partition is not known yet")
-        part = ITEMS_PART if table.local_indexes else -1
-        page = await self._ask(
-            Query(
-                0,
-                partition.group,
-                start,
-                partition.end,
-                True,
-                False,
-                limit,
-                PAGE_BYTES,
-                part=part,
-                # A deleted strong replica may have to finish its snapshot behind the conversion's last fence.
-                passes_fence=table.is_fenced,
-            ),
-            Page,
+        client = TableClient(self.source.catalog, self.source.client, table, TriggerError)
+        first, end = table_range(self._table_id)
+        # A deleted strong replica may have to finish its snapshot behind the conversion's last fence.
+        page = await client.page(
+            start or first, end, PAGE_BYTES, limit, passes_fence=table.is_fenced
         )
-
-        def key_of(body: bytes) -> bytes:
-            return encode_key(self._table_id, table.key_schema, decode_item(body))
-
-        bodies = map(bytes, msgspec.json.decode(b"[%b]" % page.items, type=list[msgspec.Raw]))
-        records = [
-            FeedRecord(0, key_of(body), None, body, self._context.now_ms() * 1000)
-            for body in bodies
-        ]
-        following = partition.end if page.last is None else key_of(page.last) + b"\0"
-        return records, None if following >= table_range(self._table_id)[1] else following
-
-    async def _ask(
-        self, request: GroupRequest, kind: type[_Answer], wait_s: float = 0.0
-    ) -> _Answer:
-        self.check_key()
-        return await self._request(request, kind, wait_s)
+        now_us = self._context.now_ms() * 1000
+        records = [FeedRecord(0, client.key_of(body), None, body, now_us) for body in page.bodies]
+        return records, page.start if page.start < end else None
 
     async def _request(
         self, request: GroupRequest, kind: type[_Answer], wait_s: float = 0.0

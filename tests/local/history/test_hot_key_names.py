@@ -106,7 +106,7 @@ async def test_a_key_is_read_as_far_as_items_tell_it_and_that_is_no_load(more):
             for each in (KEY, key(ODD, 7), key("gone", 1))
         ]
         lease = row_key(SettingRow(ADMIN_LEASE, {}))
-        found = await KeyReader(admin._client, view).attributes([*keys, lease])
+        found = await KeyReader(admin.catalog, admin._client).attributes([*keys, lease])
         assert [found[each] for each in keys] == [KEY, PARTITION_KEY, {}]
         assert ADMIN_LEASE in str(found[lease])
         assert list(found[lease]) == ["pk", "sk"]

@@ -5,34 +5,29 @@ a *staging table* of its own, and the region's restore job reads that instead of
 deleted when the restore has ended, however it has.
 """
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from typing import Final
-
-import msgspec
 
 from admin.control.backups.cuts import Lost
 from admin.control.backups.key_ranges import KeyRange
-from admin.control.backups.loads import RETRY_S
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.rows import RestoreRow
 from catalog.job_kinds import DELETE_TABLE
 from catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
-from catalog.strong_tables.archives import staging_prefix
+from catalog.strong_tables.archives import staging_prefix, staging_table
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import encode_key, table_range
-from proto.wire.messages import Page, Query
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, insert, update
 from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.cluster.stretch import StretchConnection
+from runtime.cluster.table_client import PATIENT_TIMEOUT_S, TableClient
 
 PAGE_BYTES: Final = 1 << 20
 """The size of a page of items, as that of a Scan."""
-READ_TIMEOUT_S: Final = 10.0
-"""Timeout for a page, which may come from another region."""
 INTERVAL_S: Final = 600.0
 """Seconds between runs that no change has caused. The end of a restore causes one."""
 CLEANUP_RETRY_S: Final = (1.0, 5.0, 30.0)
@@ -122,29 +117,18 @@ class Staging(Reconciler):
         """
         prefix, end = table_range(staged_id)
         start, end = prefix + keys.start, end if keys.end is None else prefix + keys.end
+        staged = replace(staging_table(table, self._region, 0), table_id=staged_id)
+        stretch = self._stretch
+        client = TableClient(stretch.catalog, stretch.client, staged, NotYet, PATIENT_TIMEOUT_S)
         while start < end:
-            page, page_end = await self._page(staged_id, start, end)
+            bodies, start, end = await client.page(start, end, PAGE_BYTES)
             items = []
-            for raw in msgspec.json.decode(b"[%b]" % page.items, type=list[msgspec.Raw]):
-                item = decode_item(body := bytes(raw))
+            for body in bodies:
+                item = decode_item(body)
                 key = encode_key(staged_id, table.key_schema, item)
                 items.append(ArchivedItem(key[len(prefix) :], body, item_size(item)))
             if items:
                 yield items
-            start = page_end if page.last is None else prefix + items[-1].key + b"\0"
-
-    async def _page(self, staged_id: int, start: bytes, end: bytes) -> tuple[Page, bytes]:
-        """Return the page that begins at a key, and the end of its range in that partition."""
-        for pause_s in RETRY_S:
-            await asyncio.sleep(pause_s)
-            row = self._stretch.catalog.view.partitions(staged_id).find(start)
-            if row is not None:
-                stop = min(row.end, end)
-                query = Query(0, row.group, start, stop, strong=True, size_limit=PAGE_BYTES)
-                answer = await self._stretch.client.request(query, READ_TIMEOUT_S)
-                if isinstance(answer, Page):
-                    return answer, stop
-        raise NotYet("a partition of the staging table does not answer")
 
     # --- afterwards ---
 

@@ -75,10 +75,18 @@ CARRIERS = {each.__name__ for each in get_args(GroupRequest)} - REQUESTS_WITHOUT
 }
 """What code must construct to move items: to or from a partition, to another region, or out of the archive."""
 MENTION = re.compile(rf"\b(?:{'|'.join(CARRIERS)})\b")
-GATE = {"check_is_accessible", "check_key", "key_refusal", "open_table", "open_tables"}
-"""A module that imports one of these from the gate or the table lookup, or reads `key_refusal`, has asked."""
+GATE = {
+    "check_is_accessible",
+    "check_key",
+    "key_refusal",
+    "open_table",
+    "open_tables",
+    "TableClient",
+}
+"""A module that imports one of these from `GATE_MODULES` and calls it, or reads `key_refusal`, has asked."""
 GATE_MODULES = (
     "runtime.cluster.key_gate",
+    "runtime.cluster.table_client",
     "catalog.tables.encryption",
     "router.tables.lookup",
 )
@@ -87,21 +95,23 @@ _OPENED = "its callers have opened the table, and the test of the ways in tries 
 _OWN_TABLE = "the cluster's own table, which has no KMS key"
 _ON_THE_NODE = "it first reads the items on their storage node, which has forgotten the secret"
 EXCUSED = {
-    "admin/control/backups/strong_tables/staging.py": "a staging table never has a KMS key",
     "quorate/_local/control/stale_reads.py": "it changes answers to requests that have opened their table",
     "router/paging/item_pages.py": _OPENED,
     "router/transactions/read_coordinator.py": _OPENED,
     "router/transactions/token_lookup.py": "it asks only for tokens, and gets no key of a locked table",
     "router/transactions/write_coordinator.py": _OPENED,
-    "runtime/audit/table.py": _OWN_TABLE,
     "runtime/cluster/catalog.py": _OWN_TABLE,
     "runtime/cluster/continuity.py": _OWN_TABLE,
-    "runtime/history/table.py": _OWN_TABLE,
     "storagenode/workers/abandoned_transactions/resolver.py": "it only ends transactions that were let in",
     "storagenode/workers/erasures/pages.py": _ON_THE_NODE,
     "storagenode/workers/expiry/expirer.py": _ON_THE_NODE,
     "storagenode/workers/global_indexes/feeder.py": _ON_THE_NODE,
 }
+
+
+def sources():
+    for package in ("admin", "cli", "quorate", "router", "runtime", "storagenode"):
+        yield from (ROOT / package).rglob("*.py")
 
 
 def moves_items_unasked(source):
@@ -130,11 +140,19 @@ def moves_items_unasked(source):
 def test_all_code_that_moves_items_checks_whether_the_table_is_locked():
     found = {
         path.relative_to(ROOT).as_posix()
-        for package in ("admin", "cli", "quorate", "router", "runtime", "storagenode")
-        for path in (ROOT / package).rglob("*.py")
+        for path in sources()
         if MENTION.search(source := path.read_text()) and moves_items_unasked(source)
     }
     assert found == EXCUSED.keys()
+
+
+def test_only_the_audit_trail_takes_the_table_client_past_the_gate():
+    found = {
+        path.relative_to(ROOT).as_posix()
+        for path in sources()
+        if "even_if_locked" in path.read_text()
+    }
+    assert found == {"runtime/audit/table.py", "runtime/cluster/table_client.py"}
 
 
 def test_a_module_without_the_check_for_locked_tables_is_noticed():

@@ -300,7 +300,7 @@ async def test_an_operators_views_and_checks_show_no_key_of_an_item():
         assert ("scorching" in shown, key in shown) == (False, True)
         (scrub,) = [each async for each in scrub_indexes(admin._nodes, view, "items")]
         assert key in scrub.error
-        reader = VersionReader(admin._client, view, table_of(database).table_id, admin._client.now)
+        reader = VersionReader(admin.catalog, admin._client, table_of(database), admin._client.now)
         with pytest.raises(NotReadable, match=key):
             await reader.next_range(b"", 10)
 

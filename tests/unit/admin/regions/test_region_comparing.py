@@ -32,10 +32,11 @@ class Compared(Region):
         self.pages = VersionPages(self.engine, self.replica._round.flush)
         bounds = partition_bounds(TABLE, 1)
         rows = PartitionList([PartitionRow(7, TABLE, *bounds, 1, ())])
-        view = SimpleNamespace(partitions=lambda _id: rows, tables_by_id={}, rows=lambda _kind: {})
-        self.reader = VersionReader(self, view, TABLE, lambda: 0.0, no_sleep)
+        view = SimpleNamespace(partitions=lambda *_: rows, tables_by_id={}, rows=lambda _kind: {})
+        catalog, table = SimpleNamespace(view=view), SimpleNamespace(table_id=TABLE)
+        self.reader = VersionReader(catalog, self, table, lambda: 0.0, no_sleep)
 
-    async def request(self, request, _timeout):
+    async def request(self, request, _timeout, _leader=True):
         if isinstance(request, Stats):
             other = THERE if self.name == HERE else HERE
             sent = [SentTo(other, 1, COPY_DONE if self.is_copied else b"")]

@@ -277,7 +277,7 @@ async def test_malformed_ranges_are_refused(ends):
     a, _ = Regions(1, 1)
     request = PullRequest(ranges=[PullRequest.Range(end=each) for each in ends])
     with pytest.raises(NotReadable, match="ranges"):
-        await answer_pull(a, a.view, a.table, request, 0)
+        await answer_pull(a, a, a.table, request, 0)
 
 
 # --- what a proof says ---
