@@ -90,6 +90,7 @@ class HttpTransport:
 
         It takes only a connection that an earlier answer has left open. So a proxy that closes each gets none.
         """
+        # urllib3 has no public way to borrow a connection, so pyproject.toml bounds its version.
         connection, is_reusable = cast("HTTPConnection", self._pool._get_conn()), False
         try:
             if connection.sock is None:
