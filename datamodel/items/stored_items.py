@@ -109,11 +109,6 @@ def record_timestamp(record: bytes) -> int:
     return int.from_bytes(record[8:16], "big")
 
 
-def record_log_index(record: bytes) -> int:
-    """Position of the write in its partition group's log."""
-    return int.from_bytes(record[16:24], "big")
-
-
 def record_region(record: bytes) -> int:
     """Number of the region where the write was made."""
     return int.from_bytes(record[2:4], "big")

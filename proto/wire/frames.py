@@ -36,11 +36,6 @@ class BadFrame(Exception):
     """The peer sent bytes that are no frame of this protocol."""
 
 
-def encode_frame(messages: Sequence[Message]) -> bytes:
-    """Bytes of one frame that carries `messages` in order."""
-    return _framed(_encode(messages))
-
-
 def encode_frames(messages: Sequence[Message]) -> list[bytes]:
     """Bytes of frames that carry `messages` in order: one, or a few if that had more than `TURN_BYTES_MAX`."""
     payload = _encode(messages)

@@ -1,6 +1,6 @@
 """The catalog as a process has it in memory: which tables there are, and which group serves which keys.
 
-`runtime.cluster.catalog` loads it. Single-threaded; changed in place by `apply` and `replace_all`, which say what
+`runtime.cluster.catalog` loads it. Single-threaded; changed in place by `apply` and `keep_only`, which say what
 changed. Rows are immutable, so a reader may keep one.
 
 What arrives may be older than what is known (a change feed lags behind a direct read): an older version of a
@@ -263,12 +263,6 @@ class CatalogView:
         if old is not None and (is_removed or kind_of(type(old)).grants_access):
             return self.apply(key, None)
         return None
-
-    def replace_all(self, rows: Iterable[Row]) -> list[RowChange]:
-        """Take these rows as all there are."""
-        found = {row_key(row): row for row in rows}
-        changes = self.keep_only(found) + [self.apply(key, row) for key, row in found.items()]
-        return [change for change in changes if change is not None]
 
     def set_back(self, rows: Mapping[bytes, Row]) -> list[RowChange | None]:
         """Take those of a recovered catalog's rows, by key, of which a later version is known: that one is lost."""

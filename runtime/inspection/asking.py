@@ -215,12 +215,6 @@ class Inspection:
         line = self._line_of[process.node_id]
         return await line.ask(topic, question, timeout_s or self.timeout_s, relayed_to)
 
-    async def ask_all(
-        self, topic: str, question: bytes = b"", timeout_s: float | None = None
-    ) -> list[tuple[Process, bytes | NoAnswer]]:
-        """Return each process with its answer, or with the reason why it gave none."""
-        return await self.for_each(lambda process: self.ask(process, topic, question, timeout_s))
-
     async def for_each(
         self, work: Callable[[Process], Awaitable[T]]
     ) -> list[tuple[Process, T | NoAnswer]]:

@@ -92,13 +92,6 @@ class LimitExceeded(CloudWatchError):
     shape = "LimitExceededFault"
 
 
-class ConcurrentModification(CloudWatchError):
-    """Others kept changing the same resource; nothing was done."""
-
-    code = "ConcurrentModificationException"
-    http_status = 429
-
-
 class Throttling(CloudWatchError):
     """Too many calls are under way; nothing was done. SDKs retry this."""
 

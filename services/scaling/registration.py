@@ -21,7 +21,6 @@ from services.scaling.faults import InvalidRequest, ObjectNotFound
 from services.scaling.requests import RegisterScalableTarget, SuspendedFlags, TargetRequest
 
 TAGS_MAX: Final = 50
-CAPACITY_MAX: Final = 2**31 - 1
 
 
 def unsupported() -> InvalidRequest:

@@ -73,11 +73,6 @@ class ApplyRound:
         self._applying: int | None = None
         self._turn_ends_at = self._overdraft = 0
 
-    @property
-    def is_dirty(self) -> bool:
-        """Whether the engine is behind what was applied."""
-        return bool(self._gatherers)
-
     def join(self, gatherer: Gatherer) -> None:
         """Register a replica that has, or will have, something to write in this turn. Call it once per turn."""
         self._gatherers.append(gatherer)

@@ -190,3 +190,8 @@ def _without_snappy(data: bytes) -> bytes:
             plain.append(plain[-number])
     assert len(plain) == size
     return bytes(plain)
+
+
+def record_log_index(record: bytes) -> int:
+    """Return the position in its group's log of the write that made an item's record."""
+    return int.from_bytes(record[16:24], "big")

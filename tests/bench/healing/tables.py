@@ -16,7 +16,7 @@ import uvloop
 from datamodel.items.global_indexes import index_entry_key
 from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
 from proto import control_pb2
-from proto.wire.frames import FrameReader, encode_frame
+from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.messages import PROTOCOL_VERSION, Hello, Page, Query
 from proto.wire.releases import RELEASE
 from tests.bench.healing.nodes import ANSWER_S, POLL_S, Nodes
@@ -146,12 +146,12 @@ def _items_of(
     start, frames = partition.start, FrameReader()
     with socket.create_connection((host, int(port)), ANSWER_S) as link:
         link.sendall(
-            encode_frame(
+            *encode_frames(
                 [Hello(PROTOCOL_VERSION, "", "router", "bench", "bench", "az1", release=RELEASE)]
             )
         )
         while True:
-            link.sendall(encode_frame([Query(1, partition.group, start, partition.end, False)]))
+            link.sendall(*encode_frames([Query(1, partition.group, start, partition.end, False)]))
             page = None
             while page is None:
                 data = link.recv(1 << 20)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import msgspec
 
 from proto.wire.features import TRACES
-from proto.wire.frames import FrameReader, encode_frame
+from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.messages import RaftBatch, Refused, Traced, Write, Written
 from proto.wire.trace_messages import TracedEntry
 from raft.group import Role
@@ -88,7 +88,7 @@ def test_a_follower_receives_the_trace_right_before_the_entry_and_ends_when_it_h
     (told,) = leader.told()
     assert leader.sent[-3:] == [("b", told), *[("b", RaftBatch(entry(1)))] * 2]
 
-    ((arrived,),) = FrameReader().feed(encode_frame([told]))
+    ((arrived,),) = FrameReader().feed(encode_frames([told])[0])
     follower.take("stranger", arrived)
     follower.time_s = 1.0
     follower.take("leader", arrived)

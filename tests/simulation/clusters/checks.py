@@ -163,7 +163,7 @@ class Checker(Part):
         for node in self._nodes:
             if (
                 node.is_running
-                and not node.product.apply_round.is_dirty
+                and not node.product.apply_round._gatherers
                 and not node.machine.is_damaged
             ):
                 for group, replica in node.replicas.items():

@@ -182,7 +182,7 @@ class Feeds:
     def check(self) -> None:
         """Everything that must hold whenever the truth is complete up to what replicas have applied."""
         for node in self._nodes:
-            if node.is_running and not node.product.apply_round.is_dirty:
+            if node.is_running and not node.product.apply_round._gatherers:
                 for replica in node.replicas.values():
                     if self._is_sound(node, replica):
                         self._check_index(node, replica)

@@ -97,7 +97,7 @@ class States(Part):
                 self._looks.pop((node, group), None)
                 continue
             is_due = known is not replica or now > looked_at + SAMPLE_S
-            if is_due and not (node.product.apply_round.is_dirty or node.machine.is_damaged):
+            if is_due and not (node.product.apply_round._gatherers or node.machine.is_damaged):
                 self._looks[node, group] = replica, now
                 self._compare(node, replica)
 

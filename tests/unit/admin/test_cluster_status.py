@@ -25,7 +25,7 @@ from proto import admin_pb2, admin_pb2_grpc, control_pb2
 from proto.wire.feed_messages import BACKFILL_DONE, FeedBatch
 from proto.wire.messages import StatsReply
 from runtime.cluster.catalog import CatalogClient
-from runtime.cluster.catalog_view import CatalogView
+from tests.support.catalog_views import view_with
 from tests.unit.admin.fakes import NODES, FakeNodes, catalog_replicas
 from tests.unit.catalog_fakes import FakeCluster
 
@@ -87,8 +87,7 @@ REPORTS = {
 
 
 def status(reports, rows=ROWS, **changes):
-    view = CatalogView()
-    view.replace_all(rows)
+    view = view_with(rows)
     arguments = {
         "cluster_id": "c",
         "region": "us-east-1",
@@ -216,10 +215,9 @@ def test_streams_and_what_stays_for_them_of_tables_that_are_gone():
 def test_progress_is_asked_of_the_partitions_of_indexes_that_are_filled():
     async def scenario():
         cluster = FakeCluster()
-        view = CatalogView()
         start, end = table_range(256, 2)
         half = start + b"\x80"
-        view.replace_all(
+        view = view_with(
             [
                 INDEXED,
                 *PARTITIONS,

@@ -14,7 +14,6 @@ from proto.wire.frames import (
     TURN_BYTES_MAX,
     BadFrame,
     FrameReader,
-    encode_frame,
     encode_frames,
 )
 from proto.wire.messages import Action, Get, Hello, NotLeader, RaftBatch, Value, Write
@@ -32,7 +31,7 @@ MESSAGES = [
 
 @given(st.lists(st.integers(1, 60), min_size=1, max_size=40))
 def test_any_cut_gives_the_same_frames(cuts):
-    stream = encode_frame(MESSAGES) + encode_frame(MESSAGES[:1]) + encode_frame([])
+    stream = b"".join(encode_frames(MESSAGES) + encode_frames(MESSAGES[:1]) + encode_frames([]))
     reader, got, position, n = FrameReader(), [], 0, 0
     while position < len(stream):
         size = cuts[n % len(cuts)]
@@ -43,7 +42,7 @@ def test_any_cut_gives_the_same_frames(cuts):
 
 @pytest.mark.parametrize("position", range(HEADER.size + 3))
 def test_a_flipped_bit_is_refused(position):
-    frame = bytearray(encode_frame([Get(1, 2, b"key", True)]))
+    frame = bytearray(encode_frames([Get(1, 2, b"key", True)])[0])
     frame[position] ^= 0x10
     with pytest.raises(BadFrame):
         # A changed length may wait for more bytes; give it enough of them.
@@ -108,6 +107,6 @@ def test_processes_that_know_nothing_of_limited_answers_are_understood_and_under
 @pytest.mark.parametrize("piece", [1000, 13_000, 100_000])
 def test_long_frames_are_read_from_any_pieces(size, piece):
     frames = [[Value(n, bytes([n]) * size)] for n in range(5)]
-    stream, reader = b"".join(map(encode_frame, frames)), FrameReader()
+    stream, reader = b"".join(encode_frames(each)[0] for each in frames), FrameReader()
     pieces = (stream[at : at + piece] for at in range(0, len(stream), piece))
     assert [frame for each in pieces for frame in reader.feed(each)] == frames

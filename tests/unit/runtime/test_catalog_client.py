@@ -25,6 +25,7 @@ from runtime.cluster.catalog import (
 )
 from runtime.cluster.catalog_view import CatalogView, PartitionList
 from runtime.cluster.groups import ClusterIdentity
+from tests.support.catalog_views import view_with
 from tests.unit.catalog_fakes import FakeCluster
 
 
@@ -106,18 +107,9 @@ def test_an_older_row_does_not_replace_a_newer_one():
     assert not view.tables_by_id
 
 
-def test_replacing_all_says_what_changed():
-    view = CatalogView()
-    kept, gone, new = NODE, table(), SettingRow("s", {"value": 1})
-    assert len(view.replace_all([kept, gone])) == 2
-    changes = {change.key: (change.old, change.new) for change in view.replace_all([kept, new])}
-    assert changes == {row_key(gone): (gone, None), row_key(new): (None, new)}
-
-
 def test_the_newest_disk_of_a_node_is_the_current_one():
-    view = CatalogView()
     old, new = replace(NODE, node_id="n1.old", started_ms=1), replace(NODE, started_ms=2)
-    view.replace_all([old, new, replace(NODE, node_id="n0.x", name="n0")])
+    view = view_with([old, new, replace(NODE, node_id="n0.x", name="n0")])
     assert [node.node_id for node in view.current_nodes()] == ["n0.x", "n1.a"]
 
 

@@ -124,8 +124,8 @@ def test_one_node_leads_to_all_processes_and_each_that_cannot_be_asked_says_why(
         await cluster.client("router", "r2", "n1", features=0)
         await cluster.client("admin", "a1", "n1")
         async with Inspection(PLATFORM, "t", seeds=[gone, first], timeout_s=PATIENT_S) as found:
-            answers = [(each.name, str(said)) for each, said in await found.ask_all("name", b"?")]
-        assert answers == [
+            answers = await found.for_each(lambda each: found.ask(each, "name", b"?"))
+        assert [(each.name, str(said)) for each, said in answers] == [
             *(("n1", "b'n1?'"), ("n2", "b'n2?'"), ("n3", NOT_INSPECTED), ("n4", UNREACHABLE)),
             *(("r1", "b'r1?'"), ("r2", NOT_INSPECTED), ("a1", "b'a1?'")),
         ]

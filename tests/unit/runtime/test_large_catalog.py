@@ -14,6 +14,7 @@ from router.routing.partition_map import Partitions
 from runtime.cluster import catalog, catalog_view
 from runtime.cluster.catalog_view import CatalogView, PartitionList
 from runtime.cluster.routing.group_map import ASKED_NODES
+from tests.support.catalog_views import view_with
 from tests.support.modelled_cluster import LARGEST, ModelledCluster, node_rows, run, table_rows
 
 
@@ -35,8 +36,7 @@ def with_router(nodes, partitions, scenario, prepare=lambda router: None):
 
 def view_of(partitions):
     tables, rows = table_rows(node_rows(3), partitions)
-    view = CatalogView()
-    view.replace_all([*tables, *rows])
+    view = view_with([*tables, *rows])
     return view, tables[0].table_id, rows
 
 
@@ -75,7 +75,7 @@ def test_the_partition_before_another_is_found_without_comparing_rows(monkeypatc
 def test_a_copy_of_the_view_stays_as_it_was():
     view, table_id, rows = view_of(50)
     copy = view.copy()
-    view.replace_all([])
+    view.keep_only(())
     assert list(copy.groups()) == rows
     assert copy.has_whole(table_id)
     assert copy.tables[LARGEST] is copy.tables_by_id[table_id]

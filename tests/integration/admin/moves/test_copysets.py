@@ -19,8 +19,8 @@ from catalog.rows import COPYSETS, NodeRow, PartitionRow, ReplicaRow, SettingRow
 from cli.operating.status import render_status
 from datamodel.items.key_encoding import partition_bounds
 from proto import admin_pb2, control_pb2
-from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.planning import SIZE_MAX, Fleet, copysets_of
+from tests.support.catalog_views import view_with
 from tests.unit.admin.moves.test_spreading import GB, SIX, TWO_SETS, done, drained, placed, plan
 
 
@@ -144,9 +144,7 @@ def view_of(rows, homes=()):
         )
         for n, each in enumerate(homes)
     ]
-    view = CatalogView()
-    view.replace_all([*rows, *partitions])
-    return view
+    return view_with([*rows, *partitions])
 
 
 def planned(rows, live=NAMES, given_up=(), homes=()):

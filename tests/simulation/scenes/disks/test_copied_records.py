@@ -1,17 +1,12 @@
 """A leader's wrong record, which a rebuilt replica has copied, does not win a scrub."""
 
-from datamodel.items.stored_items import (
-    open_record,
-    pack_record,
-    record_log_index,
-    record_size,
-    record_timestamp,
-)
+from datamodel.items.stored_items import open_record, pack_record, record_size, record_timestamp
 from storagenode.engines.engine import data_range
 from tests.simulation.clusters import copies
 from tests.simulation.parts import spawn
 from tests.simulation.scenes.clocks.site import shop
 from tests.simulation.scenes.clocks.test_deletion_pause import boot
+from tests.support.stored_bytes import record_log_index
 
 TABLE = "ledger"
 

@@ -16,15 +16,9 @@ from admin.control.node_reports import KnownReplicas
 from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
 from proto.admin_pb2 import ReplicaVerdict
-from runtime.cluster.catalog_view import CatalogView
+from tests.support.catalog_views import view_with
 from tests.unit.admin.fakes import NODES, catalog_replicas
 from tests.unit.admin.test_cluster_status import PARTITIONS, REPORTS, ROWS, TABLE, report, status
-
-
-def view_of(rows):
-    view = CatalogView()
-    view.replace_all(rows)
-    return view
 
 
 def known(said):
@@ -40,7 +34,7 @@ def summaries(reports):
 
 
 def overview(reports, rows=ROWS, is_catalog_current=True, verdicts=()):
-    view = view_of(rows)
+    view = view_with(rows)
     found = survey_of(view, summaries(reports), [replica.node_id for replica in catalog_replicas()])
     return overview_of(
         view,
@@ -148,7 +142,7 @@ def test_viewers_share_a_survey_which_does_not_wait_for_a_silent_node(monkeypatc
             return known(REPORTS[node.node_id])
 
         surveyor = Surveyor(
-            SimpleNamespace(view=view_of(ROWS)),
+            SimpleNamespace(view=view_with(ROWS)),
             SimpleNamespace(replicas=lambda _: catalog_replicas()),
             SimpleNamespace(catch_up=ask),
             lambda node_id: 30.0 * (node_id == silent),

@@ -13,13 +13,13 @@ from datamodel.items.stored_items import (
     check_record,
     open_record,
     pack_record,
-    record_log_index,
     record_region,
     record_size,
     record_timestamp,
     record_to_wire,
 )
 from proto.wire.items import check_item, size_of_item, unpack_item
+from tests.support.stored_bytes import record_log_index
 
 BODY = b'{"pk":{"S":"a"}}'
 RECORD = pack_record(BODY, 3, 1_700_000_000_000_000, 42, region=7)

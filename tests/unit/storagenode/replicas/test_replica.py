@@ -6,12 +6,7 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from datamodel.items.stored_items import (
-    open_record,
-    record_log_index,
-    record_size,
-    record_timestamp,
-)
+from datamodel.items.stored_items import open_record, record_size, record_timestamp
 from proto.wire.feed_messages import CAUSE_EXPIRY, TableRules
 from proto.wire.messages import (
     CHECK,
@@ -54,6 +49,7 @@ from tests.support.partition import (
     read,
     update,
 )
+from tests.support.stored_bytes import record_log_index
 
 
 @pytest.fixture
