@@ -28,10 +28,10 @@ def test_every_answer_about_the_past_is_what_the_table_held(seed):
     assert stats["past versions compared"] + stats["past changes compared"] > 0
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_long_job_has_the_table_as_it_was_at_its_call(seed):
-    stats = passing("moments", seed).stats
-    assert stats["CreateBackup compared"] + stats["backups failed"] == 1
+def test_a_long_job_has_the_table_as_it_was_at_its_call():
+    runs = [passing("moments", seed).stats for seed in range(4)]
+    assert all(stats["CreateBackup compared"] + stats["backups failed"] == 1 for stats in runs)
+    assert any(stats["CreateBackup compared"] for stats in runs), "every seed's backup failed"
 
 
 @pytest.mark.parametrize(
