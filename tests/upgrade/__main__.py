@@ -12,20 +12,21 @@ from pathlib import Path
 
 from runtime.settings.flags import whole_number
 from tests.cluster.harness import scrub
-from tests.cluster.table_secrets import stored_schema
 from tests.upgrade.load import Customer, check, create_table, create_tables, numbers
 from tests.upgrade.releases import PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
 
 
 def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: bool) -> None:
-    """Replace all processes under load, perhaps return to the old ones, then check the data.
+    """Replace the processes under load, or all but one and return to the old ones. Then check the data.
 
     Raises:
         AssertionError: A request failed, or something is lost.
     """
     client = cluster.client()
     names = [process["name"] for role in ORDER for process in cluster.processes(role)]
+    if goes_back:
+        names.pop()  # without an old process the cluster version would rise, which closes the way back
     steps = [(cluster.replace, name, "replaced") for name in names]
     if goes_back:
         steps += [(cluster.go_back, name, "back") for name in reversed(names)]
@@ -38,13 +39,10 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int, *, goes_back: b
         serve(customers, rounds, "all processes old")
         for exchange, name, state in steps:
             exchange(name)
-            # The control plane must work in every mix of releases too. But a table that today's router makes
-            # after the upgrade would close the way back.
-            if not goes_back or name != names[-1]:
-                tables.append(table := f"{name}-{state}")
-                create_table(client, table)
-                client.put_item(TableName=table, Item=key)
-                assert name == names[-1] or not stored_schema(cluster, table).secret, table
+            # The control plane must work in every mix of releases too.
+            tables.append(table := f"{name}-{state}")
+            create_table(client, table)
+            client.put_item(TableName=table, Item=key)
             serve(customers, rounds, f"{name} {state}")
     finally:
         stopping.set()
@@ -78,7 +76,7 @@ def main() -> None:
         help="of nine requests, for each client after each step (%(default)s)",
     )
     parser.add_argument(
-        "--back", action="store_true", help="then go back to that commit, in the opposite order"
+        "--back", action="store_true", help="stop before the last router, and go back"
     )
     flags = parser.parse_args()
     directory = Path(tempfile.mkdtemp(prefix="quorate-upgrade-"))

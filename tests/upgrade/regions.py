@@ -130,6 +130,15 @@ def introduce(*regions):
         one.regions("add", other.region, other.grpc)
 
 
+def upgrade_at_once(*regions):
+    """Stop all regions, and start today's code on their directories."""
+    for region in regions:
+        region.stop()
+    for region in regions:
+        region.upgrade_at_once()
+    introduce(*regions)
+
+
 def await_replicas(table, *regions):
     """Wait until these regions show a table as ACTIVE, with ACTIVE replicas in one another and nowhere else."""
     for region in regions:

@@ -9,6 +9,8 @@ from tests.cluster.harness import ROOT
 
 PREVIOUS = "15a9db39"
 """Release 1.0.0rc2: the only one whose processes run beside today's."""
+FIRST_CANDIDATE = "f4a6a62e"
+"""Release 1.0.0rc1. Today's code opens what it has stored, once all its processes are stopped."""
 
 
 def python_of(source: Path) -> str:

@@ -38,6 +38,12 @@ class UpgradedCluster(LocalCluster):
         self.gone_back -= {name}
         self._exchange(name, python_of(self._source), sys.executable)
 
+    def upgrade_at_once(self) -> None:
+        """Stop all processes, and start today's on their directories."""
+        self.stop()
+        self._source = ROOT
+        self.start(STEP_S)
+
     def go_back(self, name: str) -> None:
         """Undo `replace`."""
         self.gone_back |= {name}

@@ -3,7 +3,7 @@
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.unit.catalog.test_conflicts import gsi, ttl
+from tests.unit.catalog.test_conflicts import gsi
 from tests.upgrade.regions import (
     A,
     B,
@@ -13,13 +13,11 @@ from tests.upgrade.regions import (
     introduce,
     linked,
     until,
+    upgrade_at_once,
 )
-from tests.upgrade.releases import check_out
-from tests.upgrade.rolling import ORDER
+from tests.upgrade.releases import FIRST_CANDIDATE, check_out
 
 pytestmark = pytest.mark.timeout(900)
-
-LAST_WITH_CONTRADICTIONS = "f4a6a62e"
 
 
 def await_indexes(region, *names):
@@ -40,8 +38,8 @@ def add_index_alone(region, name, **value):
     put(region, name, **value)
 
 
-def test_each_region_heals_when_it_is_upgraded_and_none_undoes_another(tmp_path):
-    check_out(LAST_WITH_CONTRADICTIONS, old := tmp_path / "old")
+def test_both_regions_keep_the_same_index_after_the_upgrade(tmp_path):
+    check_out(FIRST_CANDIDATE, old := tmp_path / "old")
     with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
         a.create("songs")
         a.update("songs", "Create", b)
@@ -59,16 +57,8 @@ def test_each_region_heals_when_it_is_upgraded_and_none_undoes_another(tmp_path)
                 with pytest.raises(ClientError, match="Type mismatch"):
                     put(region, "refused", **value)
 
-        b.upgrade(*ORDER)
-        await_indexes(b, "texts")
-        put(b, "between", S="text")
-        before = [each.row("songs").global_indexes for each in (a, b)]
-        b.db.update_time_to_live(TableName="songs", TimeToLiveSpecification=ttl("ends"))
-        b.regions("repair", "songs")  # it ends when both have the same settings
-        assert a.row("songs").time_to_live.attribute == "ends"
-        assert [each.row("songs").global_indexes for each in (a, b)] == before
-
-        a.upgrade(*ORDER)
-        await_indexes(a, "texts")
-        put(a, "after", S="text")
-        await_items("songs", dict.fromkeys(("texts", "numbers", "between", "after"), 1), a, b)
+        upgrade_at_once(a, b)
+        for region in (a, b):
+            await_indexes(region, "texts")
+            put(region, region.region, S="text")
+        await_items("songs", dict.fromkeys(("texts", "numbers", A, B), 1), a, b)

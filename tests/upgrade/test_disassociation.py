@@ -1,4 +1,4 @@
-"""A replica leaves a global table whose other region runs the previous release, by the example of the manual."""
+"""A replica leaves a global table whose other region runs 1.0.0rc2, by the example of the manual."""
 
 import re
 
@@ -7,7 +7,6 @@ import pytest
 from tests.cluster.harness import ROOT
 from tests.upgrade.regions import A, B, Region, await_replicas, linked
 from tests.upgrade.releases import PREVIOUS, check_out
-from tests.upgrade.rolling import ORDER
 
 TABLE = "songs"
 ITEMS = {"Nina Simone": 1}
@@ -22,11 +21,9 @@ def run_example(client):
 @pytest.mark.parametrize("added", [A, B], ids=["by the new release", "by the old one"])
 def test_both_tables_stay(tmp_path, added):
     check_out(PREVIOUS, source := tmp_path / "old")
-    with linked(Region(tmp_path, A, source), Region(tmp_path, B, source)) as (old, new):
+    with linked(Region(tmp_path, A, source), Region(tmp_path, B, ROOT)) as (old, new):
         first, second = (new, old) if added == A else (old, new)
-        # A table from after the upgrade would have a secret, and so no replica in the old region.
         first.create(TABLE)
-        new.upgrade(*ORDER)
         first.update(TABLE, "Create", second)
         await_replicas(TABLE, old, new)
         new.write(TABLE, ITEMS)

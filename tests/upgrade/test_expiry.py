@@ -1,4 +1,4 @@
-"""Items expire in a global table whose other region runs the previous release."""
+"""Items expire in a global table whose other region runs 1.0.0rc2."""
 
 import time
 
@@ -13,7 +13,6 @@ from tests.upgrade.releases import PREVIOUS, check_out
 
 def test_regions_of_both_releases_end_alike(tmp_path):
     check_out(PREVIOUS, tmp_path / "old")
-    # The old region makes the table, since it can have none with a secret.
     with sharing_sessions(tmp_path, tmp_path / "old") as (old, new):
 
         def await_both(expected):

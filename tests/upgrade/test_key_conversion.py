@@ -1,4 +1,4 @@
-"""A global table of the previous release gets keyed digests, under writes and kills, and equals a model."""
+"""A global table of 1.0.0rc1 gets keyed digests, under writes and kills, and equals a model."""
 
 import json
 import random
@@ -17,9 +17,9 @@ from tests.cluster.harness import CREDENTIALS, ROOT
 from tests.cluster.lineage import shards_of
 from tests.cluster.regions import quorate
 from tests.support.stored_bytes import found, traces
-from tests.upgrade.regions import A, B, Region, await_replicas, linked, until
-from tests.upgrade.releases import PREVIOUS, check_out
-from tests.upgrade.rolling import ORDER, STEP_S
+from tests.upgrade.regions import A, B, Region, await_replicas, linked, until, upgrade_at_once
+from tests.upgrade.releases import FIRST_CANDIDATE, check_out
+from tests.upgrade.rolling import STEP_S
 from tests.upgrade.test_regions import writing
 
 pytestmark = pytest.mark.timeout(1500)
@@ -220,7 +220,7 @@ def crash(region, role):
 
 
 def test_a_global_table_is_converted_under_writes_and_kills(tmp_path):
-    check_out(PREVIOUS, source := tmp_path / "old")
+    check_out(FIRST_CANDIDATE, source := tmp_path / "old")
     flags = "--archive-interval", "1"
     regions = (
         Region(tmp_path, A, source, "--storage-nodes", "3", *flags),
@@ -244,8 +244,7 @@ def test_a_global_table_is_converted_under_writes_and_kills(tmp_path):
             r.db.describe_table(TableName=TABLE)["Table"]["LatestStreamArn"] for r in regions
         ]
 
-        for region in regions:
-            region.upgrade(*ORDER)
+        upgrade_at_once(a, b)
         assert found(b.data_dir, TRACES)
         for region in regions:
             verdict = doctor_on_encryption(region)

@@ -1,6 +1,6 @@
 """A replica that a copy had half overwritten when all nodes were killed ends equal to the others.
 
-1.0.0rc1 was copying in place. Release 0.17.6 was installing a staging file that it had received whole.
+Releases from 1.0.0rc1 on copy in place. 0.17.6 was installing a staging file that it had received whole.
 """
 
 import os

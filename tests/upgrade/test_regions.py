@@ -1,4 +1,4 @@
-"""Global tables during the upgrade from the previous release, on real processes."""
+"""Global tables during the upgrade from 1.0.0rc2, on real processes."""
 
 import random
 import threading
@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.table_secrets import is_upgrading
+from tests.cluster.harness import ROOT
 from tests.upgrade.regions import (
     A,
     B,
@@ -21,8 +21,9 @@ from tests.upgrade.regions import (
     linked,
     live,
     until,
+    upgrade_at_once,
 )
-from tests.upgrade.releases import PREVIOUS, check_out
+from tests.upgrade.releases import FIRST_CANDIDATE, PREVIOUS, check_out
 from tests.upgrade.rolling import ORDER
 
 pytestmark = pytest.mark.timeout(1200)
@@ -115,21 +116,15 @@ def test_two_regions_are_upgraded_process_by_process_under_writes_and_deletes(tm
 
 @pytest.fixture(scope="module")
 def mixed(tmp_path_factory, old):
-    """An upgraded region, an older one, and one in which only the router is older."""
+    """A region of today, an older one, and one in which only the router is older."""
     directory = tmp_path_factory.mktemp("mixed")
     regions = {
-        "new": Region(directory, A, old),
+        "new": Region(directory, A, ROOT),
         "old": Region(directory, B, old),
         "half": Region(directory, C, old),
     }
     with linked(*regions.values()):
-        new = regions["new"]
-        # Its later tables have a secret, which keeps the others from being their replicas.
-        new.create("new-old-half", FEW)
-        new.create("new-old", StreamSpecification=STREAM)
-        new.upgrade(*ORDER)
         regions["half"].upgrade("storagenode", "admin")
-        until(lambda: not is_upgrading(new), "the end of the upgrade")
         yield regions
 
 
@@ -151,8 +146,7 @@ def test_replicas_come_and_go_between_releases(mixed, table):
         assert target.items(table) == model
         await_replicas(table, source, target, *others)
 
-    if first is not mixed["new"]:
-        first.create(table, model)
+    first.create(table, model)
     add(first, second)
     add(second, third, first)
     for units, region in enumerate(regions, 1000):
@@ -187,21 +181,11 @@ def test_replicas_come_and_go_between_releases(mixed, table):
     assert first.shown(table) is None
 
 
-@pytest.mark.parametrize("release", ["old", "half"])
-def test_a_table_with_a_secret_gets_no_replica_in_an_older_region(mixed, release):
-    new, other, table = mixed["new"], mixed[release], f"secret-{release}"
-    new.create(table)
-    with pytest.raises(ClientError, match=f"Upgrade all processes of {other.region} first"):
-        new.update(table, "Create", other)
-    assert (new.shown(table), other.shown(table)) == (("ACTIVE", {}), None)
-
-
 @pytest.mark.parametrize("table", ["new-old", "old-new"])
 def test_tables_of_version_2017_join_and_leave_between_releases(mixed, table):
     first, second = regions = [mixed[name] for name in table.split("-")]
     for region in regions:
-        if region.shown(table) is None:
-            region.create(table, StreamSpecification=STREAM)
+        region.create(table, StreamSpecification=STREAM)
     group = [{"RegionName": each.region} for each in regions]
     first.db.create_global_table(GlobalTableName=table, ReplicationGroup=group)
 
@@ -217,7 +201,8 @@ def test_tables_of_version_2017_join_and_leave_between_releases(mixed, table):
     assert second.items(table) == FEW
 
 
-def test_a_table_beside_a_failed_replica_remembers_deletions_after_the_upgrade(tmp_path, old):
+def test_a_table_beside_a_failed_replica_remembers_deletions_after_the_upgrade(tmp_path):
+    check_out(FIRST_CANDIDATE, old := tmp_path / "old")  # it forgot them in such a table
     with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
         a.create("namesake", FEW)
         (admin,) = (each["name"] for each in a.processes("admin"))
@@ -226,7 +211,7 @@ def test_a_table_beside_a_failed_replica_remembers_deletions_after_the_upgrade(t
         b.create("namesake", FEW)
         a.resume(admin)
         until(lambda: a.shown("namesake") == ("ACTIVE", {B: "CREATION_FAILED"}), "a failed replica")
-        a.upgrade(*ORDER)
+        upgrade_at_once(a, b)
 
         def remembers_a_deletion():
             a.write("namesake", {"again": 1})

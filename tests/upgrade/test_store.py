@@ -1,4 +1,4 @@
-"""A cluster of 1.0.0rc1 goes on archiving while it is upgraded, marks its store, and signs what is there."""
+"""After an upgrade from 1.0.0rc1, a cluster marks its store and signs what is there."""
 
 import subprocess
 import sys
@@ -9,12 +9,11 @@ import pytest
 
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
 from tests.support import keyed_tables
-from tests.upgrade.releases import check_out, python_of
+from tests.upgrade.releases import FIRST_CANDIDATE, check_out, python_of
 from tests.upgrade.rolling import UpgradedCluster
 
 pytestmark = pytest.mark.timeout(900)
 
-RELEASE = "f4a6a62e"
 TABLE = "orders"
 
 
@@ -23,11 +22,9 @@ def succeeds(cluster, *arguments, python=sys.executable):
     return subprocess.run(command, cwd=ROOT, check=False).returncode == 0
 
 
-def test_backups_from_before_and_during_a_rolling_upgrade_restore_elsewhere_without_a_flag(
-    tmp_path,
-):
+def test_backups_from_before_and_after_the_upgrade_restore_elsewhere_without_a_flag(tmp_path):
     source, store, key_file = tmp_path / "old", tmp_path / "store", tmp_path / "key"
-    check_out(RELEASE, source)
+    check_out(FIRST_CANDIDATE, source)
     key_file.touch(0o600)
     key_file.write_text("k" * 44)
     flags = f"--backup-store={store}", f"--master-key-file={key_file}", "--no-restart"
@@ -50,17 +47,10 @@ def test_backups_from_before_and_during_a_rolling_upgrade_restore_elsewhere_with
             counts[name] = client.scan(TableName=TABLE, ConsistentRead=True)["Count"]
             assert succeeds(cluster, "backup", name, python=python)
 
-        def replace(*roles):
-            for role in roles:
-                for process in cluster.processes(role):
-                    cluster.replace(process["name"])
-
         back_up("first", python_of(source))
         back_up("before", python_of(source))
-        replace("storagenode")
-        back_up("during", python_of(source))  # the older admin reads signed changes back
         assert not (store / "store-identity").exists()
-        replace("admin", "router")
+        cluster.upgrade_at_once()
         back_up("after", sys.executable)
         assert len(list(store.glob("store-identity/*"))) == 1
         assert succeeds(cluster, "backups", "verify")
@@ -70,7 +60,7 @@ def test_backups_from_before_and_during_a_rolling_upgrade_restore_elsewhere_with
         new.start(180)
         wait_until(lambda: succeeds(new, "backups", "verify", "before"), 120, "the signing", 1)
         cluster.stop()
-        for name in ("before", "during", "after"):
+        for name in ("before", "after"):
             table = f"--table={TABLE}", f"--backup={name}", f"--to={name}", "--kms-key=default"
             assert succeeds(new, "restore", *table)
             assert new.client().scan(TableName=name, ConsistentRead=True)["Count"] == counts[name]

@@ -19,12 +19,12 @@ from tests.upgrade.regions import (
     live,
     until,
 )
-from tests.upgrade.samples import unpack
+from tests.upgrade.samples import commits_of, unpack
 from tests.upgrade.stored_regions import BEFORE_THE_CUT, EARLIER, FEW, IN_A, THREE_NODES
 
 pytestmark = pytest.mark.timeout(600)
 
-LAST_OF_0_X, FIRST_CANDIDATE = "732bc981", "f4a6a62e"
+LAST_OF_0_X = "732bc981"
 STAY_GLOBAL = ("backlog", "filling", "asked", "large")
 
 
@@ -34,7 +34,7 @@ def regions(tmp_path, monkeypatch):
     return Region(tmp_path, A, ROOT, *THREE_NODES), Region(tmp_path, B, ROOT)
 
 
-@pytest.mark.parametrize("commit", [LAST_OF_0_X, FIRST_CANDIDATE])
+@pytest.mark.parametrize("commit", commits_of("regions"))
 def test_both_regions_end_with_what_the_clients_wrote(tmp_path, regions, commit):
     expected = unpack("regions", commit, tmp_path)
     staged = [each.stat().st_size for each in tmp_path.glob("*/*/snapshots/*.snapshot")]
