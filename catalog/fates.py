@@ -151,9 +151,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     KmsKey: Fate("KMS keys", _SELECTED, _RESTORED, _KEPT, _REWRITTEN),
     KmsAlias: Fate("KMS aliases", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     KmsGrant: Fate("KMS grants", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
-    KeyPermissionsRow: Fate(
-        "whether key permissions are enforced", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED
-    ),
+    KeyPermissionsRow: Fate("KMS keys", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     EncryptionRow: Fate("whether disks are encrypted", _NOTHING, _NOT_RESTORED, _KEPT, _REWRITTEN),
     TableKeysRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _REWRITTEN),
     KeyHistoryRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _NAMES_OLD_KEY),

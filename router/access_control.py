@@ -112,12 +112,6 @@ class AccessControl(Generic[_Caller]):
         if self.mode is AuthMode.ENFORCE:
             raise error
 
-    def only_report(self, context: RequestContext, operation: str, error: DynamoDBError) -> None:
-        """Count and log a refusal as the mode `report` would, and let the call go on in every mode."""
-        if context.refusal is None:  # else the mode `report` has counted this call already
-            self.refusals[AuthMode.REPORT.value, error.code] += 1
-            self._report(context, operation, error)
-
     def _report(self, context: RequestContext, operation: str, error: DynamoDBError) -> None:
         if self._now() - self._reported_since >= REPORT_INTERVAL_S:
             self._reported_since = self._now()

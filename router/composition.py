@@ -263,9 +263,7 @@ class Router:
             secret_cipher=self.secret_cipher,
             kms_cipher=KmsCipher(options.access.master_keys, platform.random_bytes),
             table_keys=table_keys,
-            key_permissions=KeyPermissions(
-                catalog.view, options.access.key_permissions, region, account_id
-            ),
+            key_permissions=KeyPermissions(catalog.view, region, account_id),
             authenticator=authenticator,
             find_issuer_keys=issuer_keys.find,
             refusals=self.metrics.refusals,

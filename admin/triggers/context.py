@@ -13,9 +13,7 @@ from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.cluster.catalog_view import CatalogView
-from runtime.encryption.key_permissions import KeyPermissions
 from runtime.settings import triggers as settings
-from runtime.settings.access import KEY_PERMISSIONS
 from runtime.settings.general import ADMIN_STREAM_RETENTION
 from runtime.settings.setting import set_by
 from runtime.triggers.roles import ExecutionRoles
@@ -36,7 +34,6 @@ class TriggerOptions:
     endpoints: str = set_by(settings.TRIGGER_ENDPOINTS)
     credentials_file: Path | None = set_by(settings.TRIGGER_CREDENTIALS_FILE)
     kafka_config: Path | None = set_by(settings.KAFKA_CONFIG)
-    key_permissions: str | None = set_by(KEY_PERMISSIONS)
     stream_retention_s: float = set_by(ADMIN_STREAM_RETENTION)
     # This is a function because `quorate local` learns its port only after its admin has started.
     own_endpoint: Callable[[], str] = str
@@ -80,10 +77,7 @@ class TriggerContext:
         self.wall_clock = admin.platform.wall_clock
         self.account = Account(admin.region, admin.account_id)
         self.store = TriggerStore(admin.catalog, admin.client, self.wall_clock)
-        key_permissions = KeyPermissions(self.view, options.key_permissions, *self.account)
-        self.roles = ExecutionRoles(
-            self.view, identities, self.account, self.wall_clock, key_permissions
-        )
+        self.roles = ExecutionRoles(self.view, identities, self.account, self.wall_clock)
 
     def now_ms(self) -> int:
         """Return Unix milliseconds."""

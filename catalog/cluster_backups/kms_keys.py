@@ -1,7 +1,7 @@
 """The KMS keys of a cluster backup, and which of their rows a restore adds."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from catalog.cluster_backups.omissions import NAMESAKE, Omission
 from catalog.cluster_backups.wording import some
@@ -16,14 +16,14 @@ class SavedKms:
 
     Attributes:
         unopened: In the plan of a restore, the ids of materials that cannot be opened, and are copied as they are.
-        permissions: The row that makes the cluster enforce `kms:Decrypt` on tables' keys, if it had one.
+        permissions: Only 1.0.0rc2 reads it. Without it, a cluster that it restores would not enforce `kms:Decrypt`.
     """
 
     keys: tuple[KmsKey, ...] = ()
     aliases: tuple[KmsAlias, ...] = ()
     grants: tuple[KmsGrant, ...] = ()
     unopened: tuple[str, ...] = ()
-    permissions: KeyPermissionsRow | None = None
+    permissions: KeyPermissionsRow | None = field(default_factory=KeyPermissionsRow)
 
 
 def missing_materials(saved: KmsKey, there: KmsKey | None, master_key_id: str) -> list[KeyMaterial]:
@@ -62,7 +62,6 @@ def to_restore(
         ),
         tuple(each for each in named if each.name not in aliases),
         tuple(each for each in saved.grants if each.key_id in new),
-        permissions=saved.permissions,
     )
     return restored, notes
 

@@ -3,7 +3,7 @@
 pk                sk          row                  written by
 encryption        cluster     EncryptionRow        admins, and storage nodes that register
 key_history       cluster     KeyHistoryRow        admins
-key_permissions   cluster     KeyPermissionsRow    routers and admins
+key_permissions   cluster     KeyPermissionsRow    admins
 table_keys        TABLE_ID    TableKeysRow         admins
 """
 
@@ -123,7 +123,7 @@ class KeyHistoryRow:
 
 @dataclass(frozen=True, slots=True)
 class KeyPermissionsRow:
-    """Exists if readers and writers have needed `kms:Decrypt` ever since the first table with a customer's key."""
+    """Makes processes of 1.0.0rc2 enforce `kms:Decrypt` on tables' keys. Later releases always do."""
 
     version: int = 1
 

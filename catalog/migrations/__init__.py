@@ -10,6 +10,7 @@ its old form, and changes nothing when it is run again. The previous release rea
     m4_peers.py         its row is compared with those of the other regions, and then it takes part in repairs
     m5_shard_ids.py     a cluster gets the time from which shards have ids with a time
     m6_zips.py          zip files move to today's list
+    m7_key_permissions.py  a cluster that 1.0.0rc2 would let report a missing `kms:Decrypt` enforces it
     departures.py       the records of regions that were given up, for the first four
 
 Those releases also forgot deletions without a horizon. `admin.control.regions.horizon` covers that.

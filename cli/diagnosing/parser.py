@@ -8,7 +8,7 @@ from cli.connecting.flags import add_asked
 from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from cli.operating.parser import Commands
 from runtime.settings.backups import store_place
-from runtime.settings.flags import whole_number, whole_seconds, with_units
+from runtime.settings.flags import typed_only, whole_number, whole_seconds, with_units
 from runtime.settings.units import is_unit
 
 TIMEOUT_S: Final = 10
@@ -35,6 +35,12 @@ def add_doctor(commands: Commands) -> None:
         help="write findings, status, settings, metrics, stacks and recent log lines to a new zip file (-: standard"
         " output), without secrets, keys or items; the exit code is then 0, or 3 if something is missing from it",
     )
+    missing = doctor.add_argument(
+        "--missing-key-permissions",
+        action="store_true",
+        help="instead, list who may use a table but lacks kms:Decrypt on its key; run it where an admin runs",
+    )
+    typed_only(missing)
     doctor.add_argument(
         "--skip",
         type=_checks,
@@ -129,6 +135,10 @@ def _checks(text: str) -> tuple[str, ...]:
 
 
 def _doctor(flags: argparse.Namespace) -> int:
+    if flags.missing_key_permissions:
+        from cli.diagnosing.doctor.key_permissions import list_missing
+
+        return list_missing(flags)
     if flags.bundle is not None:
         from cli.diagnosing.bundle.running import run_bundle
 

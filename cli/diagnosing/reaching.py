@@ -56,7 +56,7 @@ def reach(
         NotAdmitted: The admin has refused the caller.
         ClusterFileError: Neither way is open. The text says what to do.
     """
-    admin_flags = _admin_flags(flags)
+    admin_flags = admin_flags_of(flags)
     if admin_flags is not None and "skips_admin" in flags:
         return _ask_directly(admin_flags, directly, timeout_s), "the processes were asked directly"
     try:
@@ -92,7 +92,7 @@ def machine_platform() -> Platform:
     )
 
 
-def _admin_flags(flags: argparse.Namespace) -> Sequence[str] | None:
+def admin_flags_of(flags: argparse.Namespace) -> Sequence[str] | None:
     """Return the flags of an admin of the cluster that is meant, beside its variables; None if they are unknown."""
     if flags.admin_flags:
         return list(flags.admin_flags)

@@ -10,7 +10,6 @@ from datamodel.api.requests.tables import SSESpecification
 from datamodel.errors import ServiceUnavailableError
 from router.access.authorisation import PermissionDenied, authorise, check_permission
 from router.call import Call
-from runtime.encryption.key_permissions import enforce_from_first_key
 from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
 from services.kms.policies import key_policy
 
@@ -43,8 +42,6 @@ async def find_key(reference: str, table_name: str, call: Call) -> KeyName | Non
         table_name,
         view.rows(KmsKey).get(key.key_id) if key.service == BUILT_IN else None,
     )
-    if not key.is_managed:
-        await enforce_from_first_key(services.catalog)
     return key
 
 

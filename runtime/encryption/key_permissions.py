@@ -3,22 +3,18 @@
 On AWS, DynamoDB decrypts a table's key in the name of each caller. Here storage nodes hold that key for all
 callers, so routers and admins evaluate the policies that KMS would evaluate. They use their copy of the catalog,
 and call no key service.
-
-An upgrade must lock nobody out. So a cluster that has tables with customers' keys, but no `KeyPermissionsRow`, only
-reports a missing permission, until its operator gives `--key-permissions enforce`.
 """
 
-from contextlib import suppress
+from collections.abc import Callable
 from typing import Final
 
-from catalog.access_rows import CLUSTER, AuthMode
-from catalog.kms.encryption_rows import KeyHistoryRow, KeyPermissionsRow, TableKeysRow
+from catalog.kms.encryption_rows import TableKeysRow
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
 from catalog.tables.encryption import BUILT_IN, KeyName
-from datamodel.policies.evaluation import denial_message, evaluate
+from datamodel.policies.documents import Policy
+from datamodel.policies.evaluation import Decision, denial_message, evaluate
 from datamodel.policies.principals import Principal
 from datamodel.policies.variables import Context, ContextValue
-from runtime.cluster.catalog import CatalogClient, WriteConflict, insert
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.key_service import DENIED, KeyRefused
 from runtime.encryption.table_keys import encryption_context
@@ -27,6 +23,7 @@ from services.kms.directory import KeyDirectory
 from services.kms.policies import allows_context, also_allowing, key_policy
 
 DECRYPT: Final = "kms:Decrypt"
+Judge = Callable[[Principal, str, str, Context, Policy | None], Decision]
 
 
 def customer_key_of(view: CatalogView, table_id: int) -> KeyName | None:
@@ -39,45 +36,11 @@ def customer_key_of(view: CatalogView, table_id: int) -> KeyName | None:
     return None if key is None or key.is_managed else key
 
 
-async def enforce_from_first_key(catalog: CatalogClient) -> None:
-    """Make a cluster enforce the permission, unless a table has had a customer's key without that.
-
-    Call this before a table gets such a key. Raises `CatalogUnavailable`.
-    """
-    if _is_undecided(catalog.view):
-        await catalog.catch_up()
-        if _is_undecided(catalog.view):
-            with suppress(WriteConflict):  # another process has just done the same
-                await catalog.write([insert(KeyPermissionsRow())])
-
-
-def _is_undecided(view: CatalogView) -> bool:
-    """Whether the cluster does not enforce yet, and no table is known ever to have had a customer's key."""
-    if view.rows(KeyPermissionsRow):
-        return False
-    history = view.rows(KeyHistoryRow).get(CLUSTER) or KeyHistoryRow()
-    keys = (
-        *history.kms_keys,
-        *(table.kms_key for table in view.tables.values()),
-        *(key.kms_key for row in view.rows(TableKeysRow).values() for key in row.keys),
-    )
-    return all(key is None or key.is_managed for key in keys)
-
-
 class KeyPermissions:
-    """Decides, in one router or admin, whether a principal has `kms:Decrypt` on a table's key."""
+    """Decides, by one process's copy of the catalog, whether a principal has `kms:Decrypt` on a table's key."""
 
-    def __init__(self, view: CatalogView, flag: str | None, region: str, account_id: str) -> None:
-        """Create it. `flag` is the process's `--key-permissions`, if given."""
-        self._view, self._flag = view, flag
-        self._region, self._account_id = region, account_id
-
-    @property
-    def is_enforced(self) -> bool:
-        """Whether a missing permission counts like any other. Otherwise it is only reported."""
-        if self._flag:
-            return self._flag == AuthMode.ENFORCE
-        return bool(self._view.rows(KeyPermissionsRow))
+    def __init__(self, view: CatalogView, region: str, account_id: str) -> None:
+        self._view, self._region, self._account_id = view, region, account_id
 
     def condition_keys(
         self, table_name: str, stored: KmsKey | None, **more: str
@@ -102,6 +65,7 @@ class KeyPermissions:
         global_keys: Context,
         *,
         is_of_backup: bool = False,
+        judge: Judge = evaluate,
     ) -> str:
         """Return DynamoDB's message if the principal may not decrypt with a table's key; else an empty text.
 
@@ -115,6 +79,7 @@ class KeyPermissions:
             global_keys: The global condition keys of the principal's request.
             is_of_backup: Whether the key is a backup's, which may be another cluster's or a retired one. It is then
                 judged like a key of an outside service.
+            judge: Evaluates the policies.
         """
         stored = self._view.rows(KmsKey).get(key.key_id) if key.service == BUILT_IN else None
         if stored is None and key.service == BUILT_IN and not is_of_backup:
@@ -126,9 +91,9 @@ class KeyPermissions:
             return self.condition_keys(table_name, stored).get(name) if value is None else value
 
         policy = None if stored is None else key_policy(stored)
-        decision = evaluate(principal, DECRYPT, key.arn, look_up, policy)
+        decision = judge(principal, DECRYPT, key.arn, look_up, policy)
         if not decision and stored is not None and (ids := self._grantees(stored, table_name)):
-            decision = evaluate(principal, DECRYPT, key.arn, look_up, also_allowing(policy, ids))
+            decision = judge(principal, DECRYPT, key.arn, look_up, also_allowing(policy, ids))
         if decision:
             return ""
         return str(KeyRefused(DENIED, denial_message(principal, DECRYPT, key.arn, decision)))

@@ -30,7 +30,6 @@ class AccessOptions:
         master_keys: Returns the process's master keys.
         master_key_place: The file or variable that has them.
         stale_max_s: How long its copy of the catalog counts without word from the catalog.
-        key_permissions: `--key-permissions`, if given.
     """
 
     mode: AuthMode | None = None
@@ -38,7 +37,6 @@ class AccessOptions:
     master_keys: MasterKeys = tuple
     master_key_place: str = ""
     stale_max_s: float = AUTH_STALE_MAX.default
-    key_permissions: str | None = None
 
 
 def master_key_of(line: str) -> MasterKey:
@@ -62,7 +60,6 @@ def access_of(flags: argparse.Namespace, listens: Iterable[str]) -> AccessOption
         master_keys=given_master_keys(flags),
         master_key_place=str(flags.master_key_file or MASTER_KEY.variable),
         stale_max_s=flags.auth_stale_max,
-        key_permissions=flags.key_permissions,
     )
 
 

@@ -16,16 +16,6 @@ AUTH = Setting(
     "it is served and counted; enforce: it is refused",
     default_text="the cluster's stored mode; else open on loopback or with --insecure; else enforce",
 )
-KEY_PERMISSIONS = Setting(
-    flag="--key-permissions",
-    of=(ROUTER, ADMIN),
-    kind=OneOf("report", "enforce"),
-    default=None,
-    is_in_up=True,
-    help="whether a reader or writer of a table with a customer's KMS key is refused (enforce) or only "
-    "reported when it lacks kms:Decrypt",
-    default_text="enforce, unless an upgrade has left the cluster reporting",
-)
 MASTER_KEY_FILE = Setting(
     flag="--master-key-file",
     of=PROCESSES,

@@ -17,7 +17,6 @@ _VARIABLES: Final = tuple(
     setting.variable
     for setting in (
         access.AUTH,
-        access.KEY_PERMISSIONS,
         access.MASTER_KEY,
         access.MASTER_KEY_FILE,
         audit.AUDIT,

@@ -1,6 +1,5 @@
 """What a function's execution role allows. Routers check that at each change, and admins before each batch."""
 
-import logging
 from collections.abc import Callable
 from typing import Final
 
@@ -21,13 +20,9 @@ from services.triggers.errors import InvalidValue
 from services.triggers.functions import Account
 from services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn, topic_arn
 
-log = logging.getLogger(__name__)
-
 LAMBDA: Final = "lambda.amazonaws.com"
 SESSION_S: Final = 12 * 3600
 """The lifetime of the credentials in a function's process. It is the longest session that IAM gives a role."""
-REPORT_INTERVAL_S: Final = 60.0
-"""A permission that is only reported is logged this often for each mapping, and not for each batch."""
 WRITING: Final = {
     "sqs": "sqs:SendMessage",
     "sns": "sns:Publish",
@@ -47,10 +42,9 @@ class ExecutionRoles:
         identities: Identities,
         account: Account,
         wall_clock: Callable[[], float],
-        key_permissions: KeyPermissions,
     ) -> None:
-        self._view, self._identities, self._key_permissions = view, identities, key_permissions
-        self._reported_at: dict[str, float] = {}
+        self._view, self._identities = view, identities
+        self._key_permissions = KeyPermissions(view, *account)
         self._account, self._wall_clock = account, wall_clock
 
     def session(self, function: FunctionRow) -> Session:
@@ -109,16 +103,7 @@ class ExecutionRoles:
         if key is None or key_refusal(self._view, mapping.table_id):
             return
         denial = self._key_permissions.denial(principal, key, mapping.table_name, circumstances.get)
-        if not denial:
-            return
-        if self._key_permissions.is_enforced:
+        if denial:
             raise InvalidValue(
                 f"Cannot access stream {source_arn(mapping, self._account)}. {denial}"
             )
-        now = circumstances.time_s
-        self._reported_at = {
-            name: at for name, at in self._reported_at.items() if now - at < REPORT_INTERVAL_S
-        }
-        if mapping.id not in self._reported_at:
-            self._reported_at[mapping.id] = now
-            log.warning("mapping would be refused", extra={"mapping": mapping.id, "reason": denial})

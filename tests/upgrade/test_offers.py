@@ -52,6 +52,8 @@ READ_BY_1_0_0RC1 = re.compile(
     r"|ExchangeResponse\.horizon_us) "
 )
 """What processes said to one another, and only those of 1.0.0rc1 read."""
+OF_KEY_PERMISSIONS = re.compile(r".* (--key-permissions|QUORATE_KEY_PERMISSIONS)\b")
+"""What let a cluster serve callers that lack `kms:Decrypt` on a table's key."""
 
 
 @pytest.fixture(scope="module")
@@ -67,5 +69,6 @@ def test_what_was_offered_is_still_there(today, kind):
     recorded -= set(filter(OF_OLD_FORMATS.match, recorded))
     recorded -= set(filter(OF_PLAIN_ENTRIES.match, recorded))
     recorded -= set(filter(READ_BY_1_0_0RC1.match, recorded))
+    recorded -= set(filter(OF_KEY_PERMISSIONS.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

@@ -148,14 +148,11 @@ class Gate:
 
         return evaluate(call.principal, action, resource, look_up, policy).is_allowed
 
-    def require(
-        self, denial_of: Callable[[Principal, Context], str], *, is_enforced: bool = True
-    ) -> None:
+    def require(self, denial_of: Callable[[Principal, Context], str]) -> None:
         """Demand a further permission of the running call.
 
         Args:
             denial_of: Takes the caller and the global condition keys, and returns why it is refused, if it is.
-            is_enforced: Whether the mode `enforce` refuses the call. Otherwise the denial is only reported.
 
         Raises:
             AccessDeniedError: The caller lacks it, and the mode is `enforce`.
@@ -165,7 +162,7 @@ class Gate:
             return
         if denial := denial_of(call.principal, self._circumstances(call).get):
             error = AccessDeniedError(denial)
-            mode = self._mode_of(call) if is_enforced else AuthMode.REPORT
+            mode = self._mode_of(call)
             self._refusals.labels(mode.value, error.code).inc()
             call.refusal, call.is_refused = error, mode is AuthMode.ENFORCE
             if call.is_refused:

@@ -27,18 +27,10 @@ class ItemReads:
     against the caller, and so does one on leading keys if the whole table is read.
     """
 
-    def __init__(
-        self,
-        gate: Gate,
-        view: CatalogView,
-        key_permissions: str | None,
-        region: str,
-        account_id: str,
-    ) -> None:
-        """Create it. `key_permissions` is the admin's flag of that name, if given."""
+    def __init__(self, gate: Gate, view: CatalogView, region: str, account_id: str) -> None:
         self._gate = gate
         self._view = view
-        self._key_permissions = KeyPermissions(view, key_permissions, region, account_id)
+        self._key_permissions = KeyPermissions(view, region, account_id)
         self._arn_of = partial(table_arn, region, account_id)
 
     def require(
@@ -56,8 +48,7 @@ class ItemReads:
         key = None if table is None or table.key_refusal else table.kms_key
         if key is not None and not key.is_managed:  # a locked table has a refusal that says more
             self._gate.require(
-                lambda who, keys: self._key_permissions.denial(who, key, table_name, keys),
-                is_enforced=self._key_permissions.is_enforced,
+                lambda who, keys: self._key_permissions.denial(who, key, table_name, keys)
             )
 
     def _denial(

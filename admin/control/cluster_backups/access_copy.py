@@ -25,7 +25,7 @@ from catalog.cluster_backups.strong_tables import has_own_items
 from catalog.cluster_backups.triggers import title_of
 from catalog.dax.rows import DaxConfiguration
 from catalog.identities.rows import Revision, Role, User
-from catalog.kms.encryption_rows import EncryptionRow, KeyPermissionsRow
+from catalog.kms.encryption_rows import EncryptionRow
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey
 from catalog.quotas.rows import Quotas
 from catalog.resource_policies.rows import ResourcePolicyRow
@@ -53,7 +53,7 @@ PAUSE_S_PER_ROW: Final = 0.002
 """What each table and identity adds to the pause after a run, which bounds the share of a core that runs take."""
 
 _WATCHED: Final = (
-    *(Revision, KeyringRow, AuthModeRow, EncryptionRow, KeyPermissionsRow),
+    *(Revision, KeyringRow, AuthModeRow, EncryptionRow),
     *(KmsKey, KmsAlias, KmsGrant, ResourcePolicyRow),
     *(FunctionRow, LayerRow, MappingRow, DestinationRow, DaxConfiguration, Quotas),
 )

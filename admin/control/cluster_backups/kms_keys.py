@@ -6,12 +6,10 @@ from dataclasses import replace
 from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.stored import CatalogCopy, read_copy
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
-from catalog.access_rows import CLUSTER
 from catalog.cluster_backups.kms_keys import SavedKms, missing_materials, other_aliases, to_restore
 from catalog.cluster_backups.omissions import Omission
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.cluster_backups.wording import some
-from catalog.kms.encryption_rows import KeyPermissionsRow
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey, KmsRow
 from catalog.stored_rows import row_key
 from proto.admin_pb2 import RestoreClusterRequest
@@ -21,7 +19,6 @@ from runtime.archive.formats import Damaged, kms_copy_key
 from runtime.archive.listing import read_object
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
-from runtime.encryption.key_permissions import enforce_from_first_key
 from runtime.encryption.objects import KeyMissing
 from runtime.objects.store import NoSuchObject, ObjectStore
 
@@ -32,7 +29,6 @@ def saved_kms(view: CatalogView) -> SavedKms:
         tuple(view.rows(KmsKey).values()),
         tuple(view.rows(KmsAlias).values()),
         tuple(view.rows(KmsGrant).values()),
-        permissions=view.rows(KeyPermissionsRow).get(CLUSTER),
     )
 
 
@@ -94,7 +90,7 @@ def planned_kms(
     if saved.keys and request.without_keys:
         reason = "--without-keys leaves them out, so what they have encrypted stays unreadable"
         remarks.omissions.append(Omission("KMS keys", "", reason, is_accepted=True))
-        return SavedKms(permissions=saved.permissions)
+        return SavedKms()
     remarks.notes += notes
     if not saved.keys:
         return saved
@@ -154,8 +150,6 @@ def _unopened(saved: SavedKms, cipher: KmsCipher) -> dict[str, str]:
 
 async def add_kms(context: BackupContext, secret_cipher: SecretCipher, saved: SavedKms) -> None:
     """Add what `planned_kms` has returned. Raises `KeyringLocked` or the catalog's errors, and may be repeated."""
-    if saved.permissions is not None:
-        await enforce_from_first_key(context.catalog)
     if not saved.keys:
         return
     catalog, cipher = context.catalog, KmsCipher(secret_cipher.master_keys, context.random_bytes)

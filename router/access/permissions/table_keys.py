@@ -46,7 +46,7 @@ def require_decrypt(
     The policy of the caller's VPC endpoint has no say, because on AWS the call to KMS does not pass there.
 
     Raises:
-        AccessDeniedError: The caller lacks it, and both the mode and `--key-permissions` are `enforce`.
+        AccessDeniedError: The caller lacks it, and the mode is `enforce`.
     """
     context, access = caller.context, caller.services.access
     if key is None or key.is_managed or context.principal is None or not is_checked(caller):
@@ -58,7 +58,5 @@ def require_decrypt(
         lambda name: circumstances(caller).get(name),
         is_of_backup=is_of_backup,
     )
-    if denial and access.key_permissions.is_enforced:
+    if denial:
         access.refuse(context, caller.operation, PermissionDenied(denial))
-    elif denial:
-        access.only_report(context, caller.operation, PermissionDenied(denial))

@@ -76,13 +76,7 @@ class LambdaCall:
         if not is_checked(self.caller):
             return
         access = self.services.access
-        roles = ExecutionRoles(
-            self.view,
-            access.identities,
-            self.account,
-            self.services.wall_clock,
-            access.key_permissions,
-        )
+        roles = ExecutionRoles(self.view, access.identities, self.account, self.services.wall_clock)
         try:
             roles.session(function)
             if mapping is not None:

@@ -11,7 +11,6 @@ from catalog.kms.encryption_rows import KeyPermissionsRow
 from quorate.testing import local
 from runtime.access.secret_cipher import MasterKey
 from runtime.archive.formats import kms_copy_key
-from runtime.cluster.catalog import remove
 from runtime.process.key_files import KeyPair
 from tests.local.backups.operators import missing, operated, table_names
 from tests.local.database import on_loop
@@ -230,13 +229,11 @@ async def test_a_table_that_a_backup_left_out_is_not_taken_for_deleted(tmp_path)
 
 @pytest.mark.parametrize("is_whole", [False, True])
 @on_loop
-async def test_a_new_cluster_enforces_key_permissions_unless_it_takes_over_from_one_that_reported(
+async def test_a_restored_table_with_a_key_makes_routers_of_1_0_0rc2_enforce_its_permissions(
     tmp_path, is_whole
 ):
     async with encrypting(tmp_path) as old, encrypting(tmp_path) as new:
         await create(old, "orders", await new_key(old), "a")
-        catalog = old.admin.catalog  # as release 0.8.0 has left it
-        await catalog.write([remove(row) for row in catalog.view.rows(KeyPermissionsRow).values()])
         await old.done("backup", "nightly")
         if is_whole:
             await new.done("restore", "nightly")
@@ -244,4 +241,4 @@ async def test_a_new_cluster_enforces_key_permissions_unless_it_takes_over_from_
             one = ("--table", "orders", "--backup", "nightly", "--to", "orders")
             await new.done("restore", *one, "--kms-key", await new_key(new))
         assert not key_of(new, "orders").is_managed
-        assert bool(new.admin.catalog.view.rows(KeyPermissionsRow)) != is_whole
+        await new.until(lambda view: view.rows(KeyPermissionsRow))

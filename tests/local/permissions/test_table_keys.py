@@ -2,11 +2,8 @@
 
 import pytest
 
-from catalog.access_rows import CLUSTER
-from catalog.kms.encryption_rows import KeyPermissionsRow
 from datamodel.api.operations import BY_NAME, Access, Service
 from datamodel.errors import AccessDeniedError
-from runtime.cluster.catalog import remove
 from runtime.encryption.key_permissions import KeyPermissions
 from runtime.process import waiting
 from tests.local.database import HERE, STREAM, THERE
@@ -18,7 +15,6 @@ from tests.local.permissions.harness import (
     denial,
     deny,
     document,
-    running,
     user,
 )
 from tests.support import vectors
@@ -185,33 +181,3 @@ def test_no_policy_of_a_key_is_evaluated_for_other_tables(world, key, monkeypatc
         assert not world.call(
             user(allow(), deny("kms:*")), "GetItem", GET | {"TableName": name}
         ).code
-
-
-def as_after_an_upgrade(world):
-    """Leave the catalog as release 0.8.0 has it, which gave keys to tables and wrote no `KeyPermissionsRow`."""
-    catalog = world.services.catalog
-    world.run(catalog.write([remove(catalog.view.rows(KeyPermissionsRow)[CLUSTER])]))
-
-
-def test_an_upgraded_cluster_reports_and_further_keys_do_not_change_that(caplog):
-    with running() as world:
-        create(world, new_key(world))
-        as_after_an_upgrade(world)
-        create(world, new_key(world), "later")
-        for name in ("items", "later"):
-            assert world.call(WITHOUT_KEY, "GetItem", GET | {"TableName": name}).members["Item"]
-        assert world.services.access.refusals == {("report", "AccessDeniedException"): 2}
-        assert denial(world.call(user(), "GetItem", GET)), "all else is enforced as before"
-    (line,) = (each for each in caplog.records if each.message == "request would be refused")
-    assert "kms:Decrypt" in line.reason
-
-
-@pytest.mark.parametrize(("flag", "is_upgraded"), [("enforce", True), ("report", False)])
-def test_the_key_permissions_flag_overrides_the_default_of_new_and_upgraded_clusters(
-    flag, is_upgraded
-):
-    with running(f"--key-permissions={flag}") as world:
-        create(world, new_key(world))
-        if is_upgraded:
-            as_after_an_upgrade(world)
-        assert lacks_key(world.call(WITHOUT_KEY, "GetItem", GET)) == (flag == "enforce")
