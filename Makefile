@@ -138,7 +138,7 @@ kubernetes: $(GENERATED)
 damage: $(GENERATED)
 	@$(BIN)/python -m tests.damage $(DAMAGE_ARGS)
 
-upgrade: $(GENERATED) ## upgrade the previous release's cluster under load; UPGRADE_ARGS=--help
+upgrade: $(GENERATED) ## upgrade a cluster of 1.0.0rc2 under load; UPGRADE_ARGS=--help
 	@$(BIN)/python -m tests.upgrade $(UPGRADE_ARGS)
 
 # Sessions for the AWS CLI, and an audit trail in a table, on a cluster with two routers

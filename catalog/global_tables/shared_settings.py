@@ -553,7 +553,7 @@ def _with_indexes(table: TableDescription) -> TableDescription:
                 rules_version=table.rules_version + 1,
                 status="UPDATING",
             )
-    # The previous release could leave an attribute with the type that a deleted index had given it.
+    # Release 1.0.0rc1 could leave an attribute with the type that a deleted index had given it.
     return with_indexes(table, table.global_indexes)
 
 

@@ -1,7 +1,7 @@
 """Gives the rows that releases up to 0.17.6 have stored today's form. Pure.
 
 No record says which steps have run, because a restore or a recovery can bring an old row back. Each step looks for
-its old form, and changes nothing when it is run again. The previous release reads what they leave.
+its old form, and changes nothing when it is run again. Release 1.0.0rc2 reads what they leave.
 `admin.control.tables.migrations` runs them whenever such a row appears.
 
     m1_members.py       a global table that knows its replicas by their regions' names gets members

@@ -211,7 +211,7 @@ class TriggerState:
         failures: Attempts that have failed.
         given_up: Records that will never arrive. That includes those which the stream has dropped, and which are
             reported only when the trigger reads on.
-        filtered: Records that a filter has dropped. The previous release drops this field and the next two.
+        filtered: Records that a filter has dropped. A row from 1.0.0rc1 lacks this field and the next two.
         waiting: Records that are in none of the other counts.
         final_label: The label of a mapping's stream, once it has ended and its final positions are stored.
     """

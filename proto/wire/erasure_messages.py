@@ -1,6 +1,6 @@
 """What an admin and a table's leaders say to each other about erasures.
 
-Parts of `proto.wire.messages`, whose rules hold here. Release 1.0.0rc1 does not know them.
+Parts of `proto.wire.messages`, whose rules hold here.
 """
 
 import msgspec

@@ -43,7 +43,7 @@ class KeyReport:
         has_old_uploads: Whether it is still writing objects to the backup store with the keys from before.
         unknown_keys: By table id, keys that it has and the order lacks: `quorate recover` has undone them.
         secrets: The secrets that it has and the order lacks. A new admin passes them on to nodes that restart.
-        master_key_ids: The ids of the master keys that it is given now; None if its release does not say.
+        master_key_ids: The ids of the master keys that it is given now.
     """
 
     disk: DiskState
@@ -51,4 +51,4 @@ class KeyReport:
     has_old_uploads: bool = False
     unknown_keys: dict[int, tuple[TableKey, ...]] = field(default_factory=dict)
     secrets: dict[bytes, bytes] = field(default_factory=dict, repr=False)
-    master_key_ids: tuple[str, ...] | None = None
+    master_key_ids: tuple[str, ...] = ()

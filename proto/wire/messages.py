@@ -136,8 +136,6 @@ class Reason(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 # --- link ------------------------------------------------------------------------------------------------
 
-NO_BATCH: Final = -1
-
 
 class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     """First message in each direction of a link. An empty cluster id means 'not known yet'.
@@ -146,7 +144,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
     `acts_for` is the role of the client whose requests a storage node passes on over this link. `host` is a storage
     node's machine, `runs` are as in `disk_messages.LogHistory`, and `batch` is the last durable batch of its log,
-    which counts only with `runs`. A link over a socket fills in `release`; the previous release names none.
+    which counts only with `runs`. A link over a socket fills in `release`; releases up to 1.0.0rc1 name none.
     """
 
     version: int
@@ -162,7 +160,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     acts_for: str = ""
     host: str = ""
     runs: tuple[tuple[str, int], ...] = ()
-    batch: int = NO_BATCH
+    batch: int = 0
     release: str = ""
 
 
@@ -243,7 +241,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
 
     With an index's batch, `growth` is the change in the count and bytes of the partition's entries, if the source
     knows what they replace. The leader then need not read them. `is_repair`: the index has differed from its table,
-    so earlier `growth` may have been wrong, and it recounts. Release 1.0.0rc1 ignores both, and reads.
+    so earlier `growth` may have been wrong, and it recounts.
 
     Unless `rules_max` is 0, a partition whose rules have a later version refuses (`datamodel.expressions.digests`).
     """

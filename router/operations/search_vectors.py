@@ -277,8 +277,7 @@ class _Search:
             freshness.stale_reads += 1
         else:
             freshness.holds(query.group, upto)
-        if page.matches is None:
-            raise ServiceUnavailableError("A storage node is too old to search vectors")
+        assert page.matches is not None, "it answers a search"
         self._matches = sorted(self._matches + page.matches)[: self._request.TopK]
         self._compared_bytes += page.scanned * len(self._nearest.vector)
 

@@ -244,14 +244,6 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             await context.abort(_Status.UNAVAILABLE, str(error))
             raise AssertionError("it was aborted") from error
 
-    async def ShareTable(  # noqa: N802
-        self, request: replication_pb2.ShareTableRequest, context: Any
-    ) -> replication_pb2.ShareTableResponse:
-        """Refuse the call, with the advice that the caller's admin logs."""
-        del request
-        await context.abort(_Status.FAILED_PRECONDITION, UPGRADE_ADVICE)
-        raise AssertionError("abort raises")
-
     async def Prove(  # noqa: N802
         self, request: replication_pb2.ProveRequest, context: Any
     ) -> replication_pb2.Proof:

@@ -102,7 +102,7 @@ class Segment(_Stored, frozen=True):
 
     `foreign` has the changes that came from other regions, by their places: a time no earlier than the version's
     stamp, and the region that wrote it, or an empty name. Each of `watermarks` held before the change at its place.
-    The previous release writes neither, which proves nothing about other regions (`dating.py`).
+    Releases up to 1.0.0rc1 wrote neither, which proves nothing about other regions (`dating.py`).
     """
 
     after: int

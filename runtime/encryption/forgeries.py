@@ -9,7 +9,7 @@ the public half, which stands in every header. It is believed only in these fold
 - In a cluster that does not encrypt, another cluster's folder in which no manifest is encrypted.
 
 A part of a base copy under a table key is also believed in any other cluster's folder, if the copy's list of parts
-has its digest. The list is under a master key, and the reader compares. The previous release signs no part.
+has its digest. The list is under a master key, and the reader compares. Releases up to 1.0.0rc1 signed no part.
 
 No marker in the store can say that all is authenticated, since whoever can forge an object can delete the marker.
 """
@@ -99,7 +99,7 @@ class ForgeryCheck:
             row = self._view.rows(EncryptionRow).get(CLUSTER, EncryptionRow())
             if is_plain:
                 return not row.refuses_plain
-            # A node that was back on the previous release clears `refuses_unsigned` only when it registers.
+            # A node that last ran 1.0.0rc1 clears `refuses_unsigned` only when it registers.
             nodes = self._view.nodes
             return not row.refuses_unsigned or any(
                 not nodes[each].signs for each in row.disks if each in nodes

@@ -105,7 +105,7 @@ def add_read_only_keys(path: Path, keys: Sequence[str]) -> None:
             ]
             if not (own := _own(lines)):
                 raise BadKey(f"{path} has these keys already, and no other of its own")
-            # Not at the end: a process of 1.0.0rc1 knows no mark, and would rotate to the last line.
+            # Not at the end, so that the last line stays the key under which the cluster encrypts.
             at = len(lines) - 1 - lines[::-1].index(own[-1])
             lines[at:at] = marked
             durable.write_file(real, "".join(f"{each}\n" for each in lines), like=real.stat())
@@ -163,7 +163,7 @@ def retire_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> P
 def parse_master_keys(text: str, source: str) -> list[str]:
     """Return the master keys in a text, which white space separates. Raises `BadKey`, naming `source`.
 
-    The previous release appended in place, so a power cut could leave zero bytes, which it took for the newest
+    Release 1.0.0rc1 appended in place, so a power cut could leave zero bytes, which it took for the newest
     key. Nothing may be encrypted under those. Before a sound key they still open what was, until they are retired.
     """
     keys = _split_keys(text, source)

@@ -59,7 +59,7 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
         delivered: How many records have arrived.
         given_up: How many records were given up.
         opened_ms: When the shard was opened; 0 if that is not known.
-        filtered: How many records a filter has dropped. The previous release drops this and the next fields.
+        filtered: How many records a filter has dropped. A record from 1.0.0rc1 lacks this and the next fields.
         read: The position up to which the feed was read, if that is beyond `position`; else 0.
         pending: How many records between the two are in none of the counts.
         recoveries: The shard's, for its sequence numbers.

@@ -75,7 +75,7 @@ class Reference(NamedTuple):
 
     @property
     def as_stored(self) -> str:
-        """The text that admins get. Older ones find the function by it only if `$LATEST` is meant."""
+        """The text that admins get."""
         return self.name if self.qualifier in ("", LATEST) else f"{self.name}:{self.qualifier}"
 
 

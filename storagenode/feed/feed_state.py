@@ -293,7 +293,7 @@ def divided(
     A stream's open shard is closed, and each partition continues in a new shard that names it as its parent.
 
     Shards are named by their first position, so one without records cannot have a child in its own partition. The
-    leader therefore puts a filler record before the split. The previous release does not, and all replicas must
+    leader therefore puts a filler record before the split. Releases up to 1.0.0rc1 did not, and all replicas must
     apply their entries alike: the empty shard stays open, and the child's shard gets the same parent.
     """
     shards: list[StreamShard] = []
@@ -347,7 +347,7 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
     # Probe: a partition splits while another region lacks some of its changes.
     if sent.replica_id:
         return msgspec.structs.replace(sent, position=position)
-    # The table is not migrated yet. Nothing reads these fields, but replicas of the previous release set them so.
+    # The table is not migrated yet. Nothing reads these fields, but replicas of 1.0.0rc2 set them so.
     since = sent.passed if sent.copied == COPY_DONE else sent.since
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 

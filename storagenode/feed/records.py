@@ -20,7 +20,7 @@ _decode = msgspec.msgpack.Decoder(FeedRecord).decode
 def encode_feed_record(record: FeedRecord) -> bytes:
     """Return the stored form.
 
-    A record without sizes has the bytes that release 1.0.0rc1 stores, since scrubs compare replicas byte by byte.
+    A record without sizes has the bytes that release 1.0.0rc1 stored, since scrubs compare replicas byte by byte.
     """
     if record.new_size or record.old_size:
         return pack_feed_record(_encode(record))

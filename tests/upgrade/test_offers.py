@@ -37,7 +37,7 @@ WITHDRAWN = {
     for name in names.split()
 }
 OF_0_X_REGIONS = re.compile(
-    r"grpc \S+\.(Passed|ShareTableRe|Replication/Passed|BeatRequest\.horizon_us)"
+    r"grpc \S+\.(Passed|ShareTableRe|Replication/(Passed|ShareTable)|BeatRequest\.horizon_us)"
 )
 """What only regions of releases 0.x said to one another."""
 OF_OLD_FORMATS = re.compile(

@@ -84,8 +84,8 @@ class Span(NamedTuple):
 class Written(NamedTuple):
     """What a restore has written of its source.
 
-    The job's argument `after` is the last key of `first`, whose counts are in the restore's row. An admin of
-    1.0.0rc1 knows only these, and goes on from there with exact counts. `spans_1` has the others, each as
+    The job's argument `after` is the last key of `first`, whose counts are in the restore's row. A job from
+    1.0.0rc1 has only these. `spans_1` has the others, each as
     `START:END:LAST_KEY:COUNT:BYTES` with keys in hex, and commas between them. Another form gets another name.
 
     Attributes:
@@ -102,7 +102,7 @@ class Written(NamedTuple):
         after = bytes.fromhex(str(args.get("after", "")))
         first = Span(b"", after and after + b"\0", after, item_count, size_bytes)
         others = map(_parse, filter(None, str(args.get("spans_1", "")).split(",")))
-        # An older admin leaves the spans in the job when it passes them, and counts their items itself.
+        # In a job that an admin of 1.0.0rc1 has advanced, `first` may cover spans, whose items it has counted.
         return reduce(
             Written.plus, (span for span in others if span.start >= first.end), Written(first)
         )

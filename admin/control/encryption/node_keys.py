@@ -22,7 +22,7 @@ async def why_key_is_lacking(nodes: StorageNodes, disks: Iterable[NodeRow], key_
         except (NodeUnreachable, NodeRefused):
             return ""
         given = msgspec.msgpack.decode(answer.report, type=KeyReport).master_key_ids
-        return "" if given is None or key_id in given else node.name
+        return "" if key_id in given else node.name
 
     names = sorted(set(await asyncio.gather(*map(name_if_lacking, disks))) - {""})
     if not names:

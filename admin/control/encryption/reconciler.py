@@ -531,7 +531,7 @@ class EncryptionReconciler(Reconciler):
         # those since, another sweep is due.
         is_swept = row.store_key_id == master_key_id and given.isdisjoint(row.lacking_key_ids)
         # Without `refuses_plain`, `store_key_id` proves nothing, so one more sweep checks it. Another one signs
-        # what lies unsigned under table keys, as the previous release writes it.
+        # what lies unsigned under table keys, as releases up to 1.0.0rc1 wrote it.
         is_guarded = row.refuses_plain and row.refuses_unsigned == all_sign
         if is_swept and (is_guarded or not has_store):
             return row

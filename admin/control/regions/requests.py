@@ -96,9 +96,7 @@ class RepairRequests(Reconciler):
             if proof.skipped_us:
                 cause = f"skipped:{proof.skipped_us}"
             elif not (table.replication.peers or table.awaits_copy or proof.is_current):
-                cause = (
-                    "alone"  # the previous release gave such a table no rule, so it needs new ones
-                )
+                cause = "alone"  # 1.0.0rc1 gave such a table no rule, so it needs new ones
             else:
                 current = [each.region for each in proof.sources if each.is_current]
                 cause = silence_cause(view.settings, table.replication, current, now_ms)

@@ -135,7 +135,7 @@ class Feeds:
     def end_of(self, feed: FeedDescription) -> int:
         """Return the final position of a stream that has ended, in a feed that has no open shard of it.
 
-        The previous release forgets that with the shards. Within the retention, it then had none. Later,
+        Release 1.0.0rc1 forgot that with the shards. Within the retention, it then had none. Later,
         only a bound is known: all of the stream was trimmed.
         """
         if (position := final_position(feed)) is not None:

@@ -40,7 +40,7 @@ async def relay(name: str, body: bytes, call: Call) -> bytes:
         )
     if not address:
         raise ServiceUnavailableError(
-            f"The admin process {holder} tells no address. Upgrade it, or give it --admin-address."
+            f"The admin process {holder} tells no address. Give it --admin-address."
         )
     signed = context.signed_request(body)
     relayed = Relayed(

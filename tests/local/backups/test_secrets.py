@@ -2,31 +2,27 @@
 
 import asyncio
 import json
-from contextlib import contextmanager
 from unittest.mock import patch
 
 import pytest
 
 from admin.control.backups import loads, restore_jobs, sorting
 from catalog.backups.rows import RestoreRow
+from catalog.rows import SettingRow
 from router.tables import management
 from runtime.archive import formats
+from runtime.cluster.catalog import insert
 from runtime.objects.memory import MemoryStore
 from storagenode.workers.archive import base_copies
 from tests.local.backups.bucket_jobs import admin_of, kill_jobs, put_all, settle
 from tests.local.backups.operators import operated
-from tests.local.database import INDEX, Refused, on_loop, started
+from tests.local.database import INDEX, on_loop, started
+from tests.support.plain_keys import plain_keys
+from tests.support.strong_tables import HERE
 
 OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
 ITEMS = [{"pk": {"S": f"k{n}"}, "g": {"S": f"g{n % 3}"}} for n in range(60)]
 RECOVERY = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
-
-
-@contextmanager
-def plain_keys():
-    """Tables that are created meanwhile have no secret, as those of 1.0.0rc1."""
-    with patch.object(management, "new_secret", return_value=b""):
-        yield
 
 
 def secret_of(database, name):
@@ -182,23 +178,16 @@ async def test_the_public_secret_of_a_database_in_memory_reaches_no_backup_on_a_
         await assert_is_whole(on_disk.database, "items")
 
 
-@pytest.mark.parametrize("is_plain", [False, True])
 @on_loop
-async def test_during_an_upgrade_only_plain_keys_are_restored(tmp_path, monkeypatch, is_plain):
+async def test_the_setting_that_an_upgrade_from_1_0_0rc1_has_left_hinders_nothing(tmp_path):
     async with operated(tmp_path) as cluster:
         database = cluster.database
-        arn = await filled(database, is_plain=is_plain)
-        monkeypatch.setattr("runtime.cluster.new_tables.older_nodes", lambda _: ["n9"])
-        restoring = database.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="copy")
-        command = "restore", "--table", "items", "--to", "commanded"
-        if is_plain:
-            await restoring
-            await cluster.done(*command)
-            await settle(database)
-            for name in ("copy", "commanded"):
-                assert not secret_of(database, name)
-                await assert_is_whole(database, name)
-        else:
-            with pytest.raises(Refused, match="n9 must be upgraded first"):
-                await restoring
-            assert "n9 must be upgraded first" in await cluster.refused(*command)
+        catalog = database.router(HERE).catalog
+        await catalog.write([insert(SettingRow("upgrading", {}))])
+        assert await catalog.wait_for(lambda view: "upgrading" in view.settings, 60)
+        await filled(database, is_plain=False)
+        await cluster.done("backup", "nightly")
+        await cluster.done("restore", "--table", "items", "--to", "copy")
+        await settle(database)
+        assert secret_of(database, "copy") == secret_of(database, "items") != b""
+        await assert_is_whole(database, "copy")

@@ -106,22 +106,11 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
 
 
 @on_loop
-async def test_the_secret_reaches_all_rows_but_no_cluster_that_is_being_upgraded(monkeypatch):
+async def test_the_secret_reaches_all_rows():
     async with three_regions() as db:
         await db.create()
         catalogs = [db.router(each).catalog for each in (HERE, THERE, THIRD)]
         catalogs.append(db.router(HERE).services.stretch.catalog)
-        for module, upgrading, name in (
-            ("regions.shared_tables", catalogs[1], THERE),
-            ("operations.global_tables.member_changes", catalogs[3], "the stretch cluster"),
-        ):
-            with monkeypatch.context() as patch:
-                patch.setattr(
-                    f"router.{module}.why_no_secrets",
-                    lambda view, old=upgrading.view: "not upgraded" * (view is old),
-                )
-                with pytest.raises(Refused, match=f"Upgrade all processes of {name} first"):
-                    await db.call("UpdateTable", **strong_request("items"))
         await make_strong(db)
         rows = [await each.fetch_table("items") for each in catalogs]
         (secret,) = {each.key_schema.secret for each in rows}

@@ -1,12 +1,9 @@
 """A sick region spoils no healthy one: what a partition lacks proves nothing, and what it refuses is shown."""
 
-from unittest import mock
-
 import pytest
 
 from admin.control.regions.known import RegionRefused, accept_loss
-from catalog.rows import CATALOG_GROUP, NodeRow
-from storagenode.joining import joining
+from catalog.rows import CATALOG_GROUP
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call, contents, create, images_of
 from tests.simulation.groups.recovery.operator import lose_and_recover
@@ -67,26 +64,13 @@ def test_what_is_deleted_beside_a_failed_replica_stays_deleted_after_a_restore()
     play(script, 0, letters="ab")
 
 
-def test_the_rule_without_a_peer_waits_for_nodes_of_the_previous_release():
+def test_the_partitions_lose_a_failed_peer_from_their_rules():
     def peers_on_disks(scene: Scene) -> set[tuple[str, ...]]:
         replicas = (r for node in scene.a.nodes for r in node.product.node.replicas.values())
         return {tuple(r.feed.rules.replication.peers) for r in replicas if r.feed.is_global}
 
     def script(scene: Scene) -> None:
-        node = scene.a.nodes[0]
-        with mock.patch.object(
-            joining,
-            "NodeRow",
-            lambda *a, **named: NodeRow(*a, **named | {"keeps_deletions": False}),
-        ):
-            node.end(machine=False)
-            node.restart()
-            fail_the_other_replica(scene)
-            scene.wait(LONG_S)
-            assert peers_on_disks(scene) == {(REGIONS["b"],)}
-        node.end(machine=False)
-        node.restart()
-        scene.wait(3.0)
+        fail_the_other_replica(scene)
         scene.until(lambda: peers_on_disks(scene) == {()}, "no-new-rules")
 
     play(script, 0, letters="ab")

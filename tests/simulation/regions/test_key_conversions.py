@@ -15,6 +15,7 @@ from storagenode.engines.engine import tombstone_range
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import TABLE, play
+from tests.support.plain_keys import plain_keys
 
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 
@@ -24,11 +25,6 @@ def _short_rounds(monkeypatch):
     monkeypatch.setattr(jobs, "FOLLOW_S", 5.0)
     monkeypatch.setattr(copier, "ROUND_PAGES_MAX", 1)
     monkeypatch.setattr("admin.control.conversions.sides.PAGE_ITEMS", 3)
-
-
-def plain_keys():
-    """Tables that are created meanwhile are as those of 1.0.0rc1."""
-    return mock.patch("router.tables.management.new_secret", return_value=b"")
 
 
 def play_plain(script, seed=0, **options):

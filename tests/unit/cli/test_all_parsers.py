@@ -15,7 +15,7 @@ from tests.support.commands import all_parsers
 from tests.upgrade.declared import PROCESSES
 
 OFFERED = Path(__file__).parents[2] / "upgrade" / "offered" / "2978c343.txt"
-"""What the previous release offers. Its variables stay, also those of flags that are no settings."""
+"""What 1.0.0rc1 offered. Its variables stay, also those of flags that are no settings."""
 TEXTS = (
     "42", "3", "0.5", "100000", "123456789012", "a,b", "name", "a=b", "a:1", "a=b:1", "a@b=c:1", "/",
     "eu-west-1", "eu-west-1,us-east-1,us-west-2", "https://example.com", "2026-01-01T00:00:00Z",

@@ -91,10 +91,10 @@ def test_one_turn_is_one_frame_and_order_holds():
 
 @pytest.mark.parametrize(
     ("rest", "is_up"),
-    [([], False), ([[], 0], True), ([[], -1, "2.0.0"], True)],
-    ids=["0.17.5", "1.0.0rc1", "a later release"],
+    [([], False), ([[], 0], False), ([[], 0, "1.0.0rc2"], True)],
+    ids=["0.17.5", "1.0.0rc1", "1.0.0rc2"],
 )
-def test_a_peer_from_before_the_previous_release_is_refused_with_advice(caplog, rest, is_up):
+def test_a_peer_from_before_1_0_0rc2_is_refused_with_advice(caplog, rest, is_up):
     fields = [1, 1, "c", "router", "r.1", "r", "az1", "", "", 0, 0, "", "", *rest]
 
     async def scenario():

@@ -29,7 +29,6 @@ from proto.replication_pb2 import (
     ItemVersion,
     ListVersionsRequest,
     PullRequest,
-    ShareTableRequest,
     UnsentRequest,
 )
 from proto.wire.feed_messages import CAUSE_REGION
@@ -264,12 +263,9 @@ def test_no_description_shows_a_secret():
 def test_a_region_of_release_0_x_is_told_what_to_do():
     async def scenario(router):
         service = await shared(router)
-        for call, request in (
-            (service.Apply, ApplyRequest(table_name="orders", global_id="g", region=THERE)),
-            (service.ShareTable, ShareTableRequest()),
-        ):
-            with pytest.raises(Aborted, match="stop all its processes and start the new release"):
-                await call(request, Context())
+        request = ApplyRequest(table_name="orders", global_id="g", region=THERE)
+        with pytest.raises(Aborted, match="stop all its processes and start the new release"):
+            await service.Apply(request, Context())
 
     run(scenario)
 

@@ -9,13 +9,13 @@ from catalog.rows import CATALOG_GROUP, NEXT_TABLE_ID
 from cli.recovery import catalog_repair
 from cli.recovery.wording import describe
 from raft.turns import Turns
-from router.tables import management
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, contents, create, delete, put
 from tests.simulation.groups.recovery import operator
 from tests.simulation.groups.recovery.scenes import await_whole, view_of
 from tests.simulation.parts import finish
 from tests.simulation.scenes.calm import calm_cluster
+from tests.support.plain_keys import plain_keys
 
 TABLE, SECRET = "songs", bytes(range(32))
 UUID = "00000000-0000-4000-8000-000000000001"
@@ -39,7 +39,7 @@ def convert_and_recover(cluster, stands_still, **members):
     world = cluster.world
     world.run(world.now + 3.0)
     catalog = cluster.admins[0].product.catalog
-    with mock.patch.object(management, "new_secret", return_value=b""):
+    with plain_keys():
         create(cluster, TABLE, **members)
     put(cluster, TABLE, **BEFORE)
     await_whole(cluster)

@@ -41,7 +41,7 @@ def test_the_stored_form():
     assert written.missing([b"", b"\2", b"\4", b"\10"]) == gaps
 
 
-def test_a_job_of_the_previous_release_goes_on_behind_its_last_key():
+def test_a_job_of_1_0_0rc1_goes_on_behind_its_last_key():
     assert Written.stored({}, 0, 0).missing([b""]) == [KeyRange(b"", None)]
     assert Written.stored({"after": "05"}, 3, 9).missing([b"", b"\4"]) == [(b"\5\0", None)]
 

@@ -153,7 +153,7 @@ def test_the_newest_runs_of_hidden_records_are_remembered():
     assert (state.hidden[0], len(state.hidden)) == ((5, 5), HIDDEN_RUNS_MAX)
 
 
-def test_a_state_of_the_previous_release_opens_and_scrubs_alike():
+def test_a_state_of_1_0_0rc1_opens_and_scrubs_alike():
     state = FeedState(trimmed=3, holders=["a"], expired=(5, 6), hidden=[(1, 1)], ends=[("s", 2)])
     stored = msgspec.msgpack.encode(state)
     assert msgspec.msgpack.decode(stored, type=FeedState) == state

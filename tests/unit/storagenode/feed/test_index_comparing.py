@@ -319,26 +319,6 @@ def test_the_repair_of_a_surplus_entry_keeps_it_if_its_item_has_come_meanwhile()
     assert early.key in pair.entries()
 
 
-def test_nodes_of_two_releases_compare_nothing():
-    pair = Pair()
-    pair.fill()
-    pair.target.engine.write([(DATA + name, None) for name in pair.entries()])
-    digests = pair.answering.digests
-
-    async def older_answer(_request):
-        yield control_pb2.EntryDigestsChunk()
-
-    def older_question(request):
-        request.ClearField("key_names")
-        return digests(request)
-
-    for older, reason in ((older_answer, "n2 must be upgraded"), (older_question, "no leader")):
-        pair.answering.digests = older
-        with pytest.raises(NotComparable, match=reason):
-            pair.compare()
-    assert not pair.entries()
-
-
 def test_more_than_is_looked_at_in_one_go_takes_several(monkeypatch):
     monkeypatch.setattr(comparing, "LISTED_MAX", 5)
     pair = Pair()

@@ -36,7 +36,7 @@ from tests.unit.storagenode.snapshots.transfers import (
 )
 
 GUARD = b"\x92\xa8in-place\x90"
-"""What the previous release must find beside the note of a copy."""
+"""What 1.0.0rc2 must find beside the note of a copy."""
 
 
 class Journal(MemoryEngine):
