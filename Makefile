@@ -164,7 +164,7 @@ switch-on: $(GENERATED)
 	@$(BIN)/pytest -qs tests/upgrade/test_switching_on.py
 	@$(BIN)/python -m tests.unit.admin.access.world 0:500
 
-# Bring the previous release's plain cluster to TLS under load, then rotate certificates and CA
+# Bring a plain cluster of 1.0.0rc2 to TLS under load, then rotate certificates and CA
 tls: $(GENERATED)
 	@$(BIN)/python -m tests.upgrade.tls
 

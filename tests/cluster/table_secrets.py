@@ -9,7 +9,6 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from catalog.rows import SettingRow
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime.cluster.catalog import CatalogClient
@@ -43,10 +42,3 @@ def stored_schema(cluster: LocalCluster, name: str) -> KeySchema:
     table = _ask(cluster, lambda catalog: catalog.fetch_table(name, TIMEOUT_S))
     assert table is not None, f"there is no table {name}"
     return table.key_schema
-
-
-def is_upgrading(cluster: LocalCluster) -> bool:
-    """Whether new tables get no secret yet, because older routers or admins may run."""
-    return (
-        _ask(cluster, lambda catalog: catalog.fetch(SettingRow, "upgrading", TIMEOUT_S)) is not None
-    )
