@@ -20,8 +20,9 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.browsing import TELEPHONE, Console, new_context, running_browser
-from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, split_partitions, wait_until
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, split_partitions
 from tests.local.console.calls import call, create_table, warm
+from tests.support.waiting import wait_until
 
 TABLES = int(os.environ.get("CONSOLE_TABLES", "500"))
 PARTITIONS_EACH = 20

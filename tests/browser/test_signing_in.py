@@ -7,9 +7,10 @@ from playwright.sync_api import expect
 
 from quorate.client import Credentials
 from tests.browser.browsing import PLAIN_HOST, Console, new_context
-from tests.local.console.calls import call, eventually
+from tests.local.console.calls import call
 from tests.local.process import running_local
 from tests.support.enforcing import ROOT_KEY
+from tests.support.waiting import wait_until
 
 STORED = "JSON.stringify([{...localStorage}, {...sessionStorage}, document.cookie, location.href])"
 
@@ -66,7 +67,7 @@ def test_copied_keys_are_refused_after_signing_out(console, server):
     assert page.evaluate(answer_to_copy, copy) == "served"
     console.allow_refusals()
     page.get_by_role("button", name="Sign out").click()
-    eventually(lambda: page.evaluate(answer_to_copy, copy) == "ExpiredTokenException")
+    wait_until(lambda: page.evaluate(answer_to_copy, copy) == "ExpiredTokenException", every_s=0.3)
 
 
 def test_a_sign_out_that_fails_says_so(console):
@@ -102,7 +103,7 @@ def test_a_session_ends_with_time_whatever_the_browsers_clock_says(browser, serv
         copy = copied_keys(page)
         context.clock.fast_forward("01:01:00")
         expect(page.get_by_role("status")).to_contain_text("after an idle hour")
-        eventually(lambda: page.evaluate("true") and is_refused(server, copy))
+        wait_until(lambda: page.evaluate("true") and is_refused(server, copy), every_s=0.3)
         page.reload()
         console.sign_in(ROOT_KEY)
         expect(page.get_by_role("heading")).to_have_text("No such page")

@@ -7,7 +7,8 @@ from playwright.sync_api import expect
 from admin.control.status.work_wording import share_of, show_work
 from proto.admin_pb2 import Work
 from quorate.testing import Database
-from tests.local.console.calls import call, create_table, eventually, warm
+from tests.local.console.calls import call, create_table, warm
+from tests.support.waiting import wait_until
 
 MARKUP = "<img src=x onerror=alert(1)>"
 KEY = f"{MARKUP} ключ 鍵 مفتاح"
@@ -21,10 +22,10 @@ def test_overview_and_heat_map_show_a_hot_key(console, server):
         warm(dynamodb, "heated", KEY)
         return call(server.http, "HeatMap", {"table": "heated"})["whole"]["keys"]
 
-    eventually(is_hot)
+    wait_until(is_hot, every_s=0.3)
     page = console.open()
     listed = page.get_by_role("table", name="Busiest tables").get_by_role("link", name="heated")
-    eventually(lambda: listed.count() or warm(dynamodb, "heated", KEY))
+    wait_until(lambda: listed.count() or warm(dynamodb, "heated", KEY), every_s=0.3)
     expect(page.get_by_role("listitem").filter(has_text="leads")).to_contain_text("Up")
     expect(page.get_by_role("img", name="Latency. Median: latest")).to_be_visible()
     page.get_by_label("Theme").select_option("dark")
@@ -89,7 +90,7 @@ def test_activity_shows_jobs_and_the_audit_trail(console, server):
     marked = server.client("dynamodb", user_agent_extra=MARKUP.replace(" ", "/"))
     create_table(marked, "audited")
     wanted = {"contains": "audited", "only_changes": True}
-    eventually(lambda: call(server.http, "AuditTrail", wanted)["events"])
+    wait_until(lambda: call(server.http, "AuditTrail", wanted)["events"], every_s=0.3)
     page = console.open("activity")
     job = page.get_by_role("table", name="Ended jobs").get_by_role("row", name="audited")
     expect(job).to_contain_text("Create table")

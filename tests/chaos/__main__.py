@@ -47,11 +47,12 @@ from tests.chaos.tables import INDEXES, ChaosTable, dress
 from tests.chaos.timeline import availability, buckets, strip
 from tests.chaos.transactions import TransactionThreads, left_open, open_accounts
 from tests.chaos.triggers import counters_with_functions
-from tests.cluster.harness import LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, running_cluster
 from tests.cluster.linearizability import find_violation
 from tests.cluster.operators import second_admin
 from tests.cluster.workload import Dress, Workload
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 CLIENTS = 4
 KEYS = 24

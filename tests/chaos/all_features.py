@@ -17,11 +17,12 @@ from tests.chaos.keys import begin_rotation
 from tests.chaos.tables import restore_newest_backup
 from tests.chaos.triggers import CheckedFunction
 from tests.cluster.encryption.operating import wait_until_settled
-from tests.cluster.harness import CREDENTIALS, ROOT, wait_until
+from tests.cluster.harness import CREDENTIALS, ROOT
 from tests.support import vectors
 from tests.support.dax import PythonClient, create_cluster
 from tests.support.keyed_tables import STREAM, settled
 from tests.support.triggers import connect, http_function, url_function
+from tests.support.waiting import wait_until
 
 TABLE = "all-features"
 KEYS = [f"k{number}" for number in range(60)]

@@ -6,7 +6,8 @@ import sys
 import time
 from pathlib import Path
 
-from tests.cluster.harness import LocalCluster, is_alive, wait_until
+from tests.cluster.harness import LocalCluster, is_alive
+from tests.support.waiting import wait_until
 
 RESTARTED_S = 30.0
 TETHER = 'while kill -0 "$1" && kill -0 "$2"; do sleep 0.1; done 2>/dev/null; kill "$2" 2>/dev/null'

@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.harness import LocalCluster, http_get, wait_until
+from tests.cluster.harness import LocalCluster, http_get
 from tests.support.secured import ACCESS, Access
+from tests.support.waiting import wait_until
 
 PROJECT_LABEL = "com.docker.compose.project"
 SERVICE_LABEL = "com.docker.compose.service"

@@ -37,8 +37,8 @@ from tests.cluster.harness import (
     node_id,
     scrub,
     split_partitions,
-    wait_until,
 )
+from tests.support.waiting import wait_until
 
 STARTED_S = 15.0
 HEALED_S = 300.0

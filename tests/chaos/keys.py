@@ -9,8 +9,9 @@ import boto3
 from cli.connecting.connection import AdminTarget, admin_stub
 from proto import admin_pb2
 from runtime.process.key_files import append_master_key, new_master_key
-from tests.cluster.harness import CREDENTIALS, LocalCluster, wait_until
+from tests.cluster.harness import CREDENTIALS, LocalCluster
 from tests.support.keyed_tables import under
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 30.0
 ROTATED_S = 120.0

@@ -6,7 +6,8 @@ import sys
 import time
 from collections.abc import Sequence
 
-from tests.cluster.harness import ROOT, LocalCluster, node_id, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, node_id
+from tests.support.waiting import wait_until
 
 LEVEL_S_MAX = 60.0
 COMMAND_S_MAX = 120.0

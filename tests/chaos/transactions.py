@@ -16,7 +16,7 @@ from typing import Any, Final
 from uuid import uuid4
 
 from tests.chaos.environment import Connection, RealEnvironment
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
 from tests.cluster.workload import Clients, WireClient
 from tests.support.clients.environment import NO_ANSWER, Json, OnAnswer, error_code
 from tests.support.clients.transactions import (
@@ -28,6 +28,7 @@ from tests.support.clients.transactions import (
     Transactor,
     outcome_of,
 )
+from tests.support.waiting import wait_until
 
 CLIENTS: Final = 6
 CROWD: Final = 24

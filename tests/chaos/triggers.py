@@ -9,8 +9,9 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.chaos.item_checks import Additions
-from tests.cluster.harness import CREDENTIALS, wait_until
+from tests.cluster.harness import CREDENTIALS
 from tests.support.triggers import connect, create_table, http_function, url_function
+from tests.support.waiting import wait_until
 
 DELIVERED_S = 120
 

@@ -14,8 +14,9 @@ from admin.control.placing.order_names import LEFT
 from cli.up.ports import PortBook
 from tests.chaos.faults import HEALED_S, wait_whole
 from tests.cluster.copysets import wait_for_copysets, zones_of
-from tests.cluster.harness import LocalCluster, data_directory, wait_until
+from tests.cluster.harness import LocalCluster, data_directory
 from tests.cluster.operators import quorate
+from tests.support.waiting import wait_until
 
 NODES_MIN = 6
 """With two nodes in each zone, one of them can leave."""

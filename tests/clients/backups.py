@@ -14,9 +14,10 @@ import boto3
 from tests.clients.aws_cli import aws_at
 from tests.clients.checks import Checks
 from tests.clients.terraform import NO_CHANGES, SOURCES, run_terraform
-from tests.cluster.harness import CREDENTIALS, wait_until
+from tests.cluster.harness import CREDENTIALS
 from tests.cluster.regions import HERE, THERE
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 BUCKET = "clients"
 """The runner makes it on its own cluster."""

@@ -9,9 +9,10 @@ import boto3
 from tests.clients.aws_cli import aws_at
 from tests.clients.checks import Checks
 from tests.clients.terraform import NO_CHANGES, SOURCES, run_terraform
-from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.support.servers.s3_servers import Moto, running
 from tests.support.triggers import ROLE, create_table, put, zipped
+from tests.support.waiting import wait_until
 
 COPIER = """
 import boto3

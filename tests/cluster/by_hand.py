@@ -5,8 +5,9 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.cluster.harness import ROOT, http_get
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 QUORATE = (sys.executable, "-m", "admin")
 FREE = ("--grpc-listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0")

@@ -3,7 +3,8 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
+from tests.support.waiting import wait_until
 
 COPIES = 3
 UNEVEN_SHARE = 0.05

@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
 
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
 from tests.cluster.linearizability import find_violation
 from tests.cluster.workload import Answer, WireClient, Workload
+from tests.support.waiting import wait_until
 
 TABLE = "faults"
 

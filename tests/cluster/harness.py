@@ -12,31 +12,18 @@ import signal
 import ssl
 import subprocess
 import sys
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from tests.support import serving
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
-T = TypeVar("T")
 _without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-def wait_until(condition: Callable[[], T], timeout_s: float, what: str, every_s: float = 0.05) -> T:
-    """Poll until `condition` is true and return its value; fails the test after `timeout_s`."""
-    deadline = time.monotonic() + timeout_s
-    while True:
-        value = condition()
-        if value:
-            return value
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {timeout_s} s: {what}")
-        time.sleep(every_s)
 
 
 def without_cluster_id(metrics: str) -> str:

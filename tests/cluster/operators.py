@@ -10,8 +10,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from tests.cluster.fault_table import TABLE
-from tests.cluster.harness import ROOT, LocalCluster, http_get, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, http_get
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 
 def quorate(cluster: LocalCluster, *arguments: str) -> tuple[int, str]:

@@ -7,9 +7,10 @@ from urllib.parse import urlencode, urlsplit
 
 import yaml
 
-from tests.cluster.harness import http_get, wait_until
+from tests.cluster.harness import http_get
 from tests.local.traces.queries import RULES
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 
 class Prometheus:

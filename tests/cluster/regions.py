@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 import boto3
 from botocore.config import Config
 
-from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, http_get, is_alive, wait_until
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, http_get, is_alive
 from tests.support import serving
 from tests.support.strong_tables import REGIONS
+from tests.support.waiting import wait_until
 
 HERE, THERE = "us-east-1", "eu-west-1"
 ONE_NODE = ("--storage-nodes", "1")

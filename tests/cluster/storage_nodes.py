@@ -35,6 +35,7 @@ from proto.wire.places import ReplicaAddress
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.environment import LoopEnvironment, tcp_dial
 from tests.cluster.harness import without_cluster_id
+from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 GROUP, TABLE = 1, 300
@@ -205,15 +206,6 @@ class StorageNodes:
             if page.last is None:
                 return sorted(found)
             start = encode_key(TABLE, SCHEMA, msgspec.json.decode(page.last)) + b"\0"
-
-
-async def until(function, what, timeout_s=60):
-    deadline = time.monotonic() + timeout_s
-    while not (value := await function()):
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {timeout_s} s: {what}")
-        await asyncio.sleep(0.05)
-    return value
 
 
 @asynccontextmanager

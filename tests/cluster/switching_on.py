@@ -17,7 +17,8 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.key_files import KeyPair, read_access_key
-from tests.cluster.harness import ROOT, LocalCluster, http_get, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, http_get
+from tests.support.waiting import wait_until
 
 TABLE = "things"
 ITEM = {"pk": {"S": "kept-in-the-data-files"}}

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import THERE, Region
 from tests.conformance.runner import Surroundings, run_case
 from tests.conformance.tables import create_request, wait_for_table
 from tests.conformance.test_corpus import verdict
 from tests.conformance.transcripts import read_transcript
 from tests.conformance.transports import GrpcTransport, HttpTransport, Transport
+from tests.support.waiting import wait_until
 
 FILES: Final = sorted((Path(__file__).parent / "corpus/tables/global_tables").glob("*.txt"))
 PREFIX: Final = "global-"

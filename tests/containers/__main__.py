@@ -26,7 +26,7 @@ from tests.chaos.__main__ import end_once
 from tests.chaos.__main__ import main as play_chaos
 from tests.chaos.containers import ContainerCluster, Engine, find_engine
 from tests.cluster.fault_table import create_table, get, put
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.cluster.workload import Answer, WireClient
 from tests.containers.compose import (
     COMPOSE_FILE,
@@ -47,6 +47,7 @@ from tests.containers.reinstall import Reinstallation
 from tests.containers.stretch import StretchTrial
 from tests.containers.switching import check_out, renew_certificates, switch_over
 from tests.containers.upgrading import Earlier
+from tests.support.waiting import wait_until
 from tests.upgrade.releases import PREVIOUS
 
 UP_S = 180.0

@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.chaos.containers import ContainerCluster
-from tests.cluster.harness import wait_until
 from tests.containers.load import Figures, nothing
+from tests.support.waiting import wait_until
 
 FOLDER = "/tmp/clients"
 PACKAGES = ("boto3", "botocore", "jmespath", "dateutil", "six", "urllib3", "s3transfer")

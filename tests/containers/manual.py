@@ -13,7 +13,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
+from tests.support.waiting import wait_until
 
 STEP_S = 1200.0
 """The longest that a block may take. The manual gives `helm install` 15 minutes."""

@@ -2,8 +2,8 @@
 
 import re
 
-from tests.cluster.harness import wait_until
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
+from tests.support.waiting import wait_until
 
 ARRIVED_S = 30.0
 """Less than a kubelet takes by itself to hand a pod its changed Secret."""

@@ -7,7 +7,7 @@ import boto3
 from botocore.config import Config
 
 from tests.chaos.containers import ContainerCluster
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 TABLE = "songs"
 HERE, THERE = ("us", "us-east-1"), ("eu", "eu-west-1")

@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 
 from tests.chaos.containers import ContainerCluster
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.checkouts import Checkouts
 from tests.containers.compose import COMPOSE_FILE, ENDPOINT, derived, load, write
 from tests.containers.inside import beside, step
@@ -21,6 +21,7 @@ from tests.containers.upgrading import (
     next_scheduled_backup,
     upgrade_under_writes,
 )
+from tests.support.waiting import wait_until
 
 READY_S = 120.0
 IN_ADMIN = "docker compose exec -T admin-0"

@@ -7,9 +7,10 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.inside import Inside, Report
 from tests.containers.load import Figures
+from tests.support.waiting import wait_until
 
 RENEWED_S = 180.0
 CLIENTS = 2

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.cluster.harness import wait_until
 from tests.containers.inside import Inside, Report, step
+from tests.support.waiting import wait_until
 
 SCHEDULE = {"QUORATE_BACKUP_INTERVAL": "60", "QUORATE_BACKUP_RETENTION_DAYS": "1"}
 BACKUP_S = 600.0

@@ -14,8 +14,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.harness import LocalCluster, split_partitions, wait_until
+from tests.cluster.harness import LocalCluster, split_partitions
 from tests.support.keyed_tables import settled
+from tests.support.waiting import wait_until
 from tests.upgrade.releases import check_out
 
 STORED = Path(__file__).parent / "stored"

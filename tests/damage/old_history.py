@@ -16,10 +16,11 @@ import boto3
 
 from quorate._local.data_folder import store_clock
 from quorate.testing._control import Control
-from tests.cluster.harness import CREDENTIALS, wait_until
+from tests.cluster.harness import CREDENTIALS
 from tests.conformance.tables import create_request
 from tests.damage.old_data import STORED, pack
 from tests.local.process import running_local
+from tests.support.waiting import wait_until
 from tests.upgrade.releases import check_out, python_of
 
 WRITTEN_AT = datetime(2070, 1, 1, 12, tzinfo=UTC)

@@ -14,9 +14,10 @@ import pytest
 from botocore.exceptions import ClientError
 
 from quorate.client import Credentials
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
 from tests.damage.old_data import STORED, pack
 from tests.support.enforcing import ACCOUNT, REGION, ROOT_KEY, Server
+from tests.support.waiting import wait_until
 from tests.upgrade.releases import check_out
 
 MASTER_KEY = "master-key-of-the-tests-0123456789abcdef"

@@ -12,16 +12,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from tests.cluster.fault_table import TABLE, create_table
-from tests.cluster.harness import (
-    ROOT,
-    LocalCluster,
-    data_directory,
-    is_alive,
-    running_cluster,
-    wait_until,
-)
+from tests.cluster.harness import ROOT, LocalCluster, data_directory, is_alive, running_cluster
 from tests.cluster.workload import Answer, Clients, WireClient
 from tests.damage.faulty_disk import FaultyDisk, build
+from tests.support.waiting import wait_until
 
 T = TypeVar("T")
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")

@@ -15,17 +15,10 @@ from storagenode.engines import leveldb_log, leveldb_probe
 from storagenode.engines.engine import EngineDamage
 from storagenode.engines.leveldb_engine import LevelEngine
 from tests.cluster.fault_table import create_table, get, put
-from tests.cluster.harness import (
-    ROOT,
-    data_directory,
-    is_alive,
-    is_whole,
-    node_id,
-    running_cluster,
-    wait_until,
-)
+from tests.cluster.harness import ROOT, data_directory, is_alive, is_whole, node_id, running_cluster
 from tests.cluster.workload import WireClient
 from tests.damage import debian_leveldb, harm
+from tests.support.waiting import wait_until
 
 ABORTED = -signal.SIGABRT
 WORKS = "the library works\n"

@@ -16,17 +16,12 @@ from botocore.exceptions import ClientError
 
 from runtime.process.leveldb_binding import plyvel
 from tests.chaos.disks import set_asides, small_disk, why_not_mount
-from tests.cluster.harness import (
-    data_directory,
-    node_id,
-    running_cluster,
-    scrub,
-    wait_until,
-)
+from tests.cluster.harness import data_directory, node_id, running_cluster, scrub
 from tests.damage.faulty_disk import Fault
 from tests.damage.supervised import NODES, Supervised, supervised_cluster
 from tests.docs.examples import ROOT
 from tests.support.keyed_tables import definition, keep_history, settled
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)
 FIRST, SECOND, THIRD = NODES

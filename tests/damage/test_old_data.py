@@ -10,11 +10,12 @@ from storagenode.encryption.cipher import NODE_MARK, TABLE_MARK
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.stop_keys import STOP_VALUE
 from tests.cluster.encryption.operating import places_with, quorate
-from tests.cluster.harness import are_together, running_cluster, wait_until
+from tests.cluster.harness import are_together, running_cluster
 from tests.damage import old_history, old_identities
 from tests.damage.old_data import AS_ON_AWS, LARGE, MASTER_KEY, STORED, check, unpack
 from tests.local.process import running_local
 from tests.support.enforcing import Server
+from tests.support.waiting import wait_until
 
 
 def commits_in(folder: Path) -> list[str]:

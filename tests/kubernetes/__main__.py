@@ -28,7 +28,7 @@ from pathlib import Path
 
 from tests.chaos.__main__ import end_once
 from tests.chaos.containers import find_engine
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.compose import build_image
 from tests.containers.inside import Inside, Report, say, step
 from tests.containers.switching import check_out, renew_certificates
@@ -58,6 +58,7 @@ from tests.kubernetes.steps import (
 from tests.kubernetes.store import STORE_NAMESPACE
 from tests.kubernetes.stretch import STRETCH_NAMESPACES, StretchTrial
 from tests.support.tools import INSTALLED
+from tests.support.waiting import wait_until
 from tests.upgrade.releases import PREVIOUS
 
 PARTS = ("manual", "features", "regions", "stretch", "rebuild", "faults")

@@ -9,7 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.inside import Inside, Report, say, step
 from tests.kubernetes.kubectl import NAMESPACE, Kubectl
 from tests.kubernetes.steps import (
@@ -20,6 +20,7 @@ from tests.kubernetes.steps import (
     make_namespace,
     verdict,
 )
+from tests.support.waiting import wait_until
 
 CHART_FOLDER = Path("deploy", "helm", "quorate")
 CHART = str(ROOT / CHART_FOLDER)

@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.inside import ADMINS_SECRETS, Inside, step
 from tests.containers.manual import blocks_of
 from tests.kubernetes.chart import CHART, RELEASE, STEP_S, WAIT
@@ -26,6 +26,7 @@ from tests.kubernetes.steps import (
 )
 from tests.kubernetes.store import BUCKET, start_store
 from tests.support.tools import INSTALLED
+from tests.support.waiting import wait_until
 
 PAGE = "kubernetes.md"
 SHOP_NAMESPACE = "quorate-test-shop"

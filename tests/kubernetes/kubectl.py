@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Mapping
 from typing import Any
 
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 COMMAND_S = 600.0
 NAMESPACE = "quorate"

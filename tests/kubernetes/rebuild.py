@@ -7,7 +7,6 @@ from pathlib import Path
 
 import yaml
 
-from tests.cluster.harness import wait_until
 from tests.containers.inside import step
 from tests.kubernetes.kubectl import COMMAND_S, NAMESPACE, STORAGE, Failed, Kubectl
 from tests.kubernetes.manifests import write_own
@@ -18,6 +17,7 @@ from tests.kubernetes.steps import (
     make_clients,
     make_namespace,
 )
+from tests.support.waiting import wait_until
 
 EMPTIED, NEXT = "storage-az3-0", "storage-az2-0"
 SNAPSHOT_RATE = 64 << 10
@@ -126,10 +126,7 @@ class RebuildTrial:
             shown.extend(work for work in status["work"] if work["kind"] == "rebuild")
             return may_evict
 
-        end = time.monotonic() + COMMAND_S
-        while not is_allowed():
-            assert time.monotonic() < end, "the rebuilt node does not get ready"
-            time.sleep(5.0)
+        wait_until(is_allowed, COMMAND_S, "the rebuilt node gets ready", 5.0)
         assert {work["node_name"] for work in shown} == {EMPTIED}
         restarts = "jsonpath={.status.containerStatuses[*].restartCount}"
         assert kubectl.here("get", "pod", EMPTIED, "-o", restarts) == "0"

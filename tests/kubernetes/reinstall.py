@@ -8,7 +8,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.containers.compose import free_ports
 from tests.containers.inside import step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
@@ -23,6 +23,7 @@ from tests.containers.upgrading import (
 from tests.kubernetes.kubectl import NAMESPACE, Kubectl
 from tests.kubernetes.steps import ENDPOINT, find_machines, make_clients
 from tests.kubernetes.store import Store, start_store
+from tests.support.waiting import wait_until
 
 PAGE = "kubernetes.md"
 REGION = "us-east-1"

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import yaml
 
-from tests.cluster.harness import wait_until
 from tests.kubernetes.kubectl import COMMAND_S, Failed, Kubectl
+from tests.support.waiting import wait_until
 
 STORE_NAMESPACE = "quorate-test-store"
 BUCKET = "backups"

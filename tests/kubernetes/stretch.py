@@ -6,7 +6,6 @@ from typing import Any
 
 import yaml
 
-from tests.cluster.harness import wait_until
 from tests.containers import strong_client
 from tests.containers.inside import Inside, step
 from tests.containers.manual import Shell, blocks_of
@@ -15,6 +14,7 @@ from tests.kubernetes.kubectl import STORAGE, Failed, Kubectl
 from tests.kubernetes.steps import find_machines, make_clients, make_namespace
 from tests.kubernetes.store import BUCKET, start_store
 from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD
+from tests.support.waiting import wait_until
 
 PAGE = "strong-tables.md"
 OWN = {region: f"quorate-test-{region}" for region in REGIONS}

@@ -8,8 +8,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.cluster.harness import ROOT, http_get
 from tests.docs.examples import blocks_of
+from tests.support.waiting import wait_until
 
 README_ENDPOINT = "http://127.0.0.1:8000"
 # Names that a project's own folders may have, and that the cluster's packages have too.

@@ -1,7 +1,8 @@
 """A real cluster under boto3 loses a storage node, then all its processes, and no item."""
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 
 def test_what_was_acknowledged_survives_kills_and_restarts(tmp_path):

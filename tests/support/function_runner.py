@@ -9,7 +9,8 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
+from tests.support.waiting import wait_until
 
 
 class RunnerProcess:

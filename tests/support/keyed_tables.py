@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 INACCESSIBLE = "INACCESSIBLE_ENCRYPTION_CREDENTIALS"
 KEY = {"pk": {"S": "one"}}

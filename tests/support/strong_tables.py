@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 REGIONS = HERE, THERE, THIRD = "us-east-1", "us-east-2", "us-west-2"
 REGIONS_FLAG = f"--regions={','.join(REGIONS)}"

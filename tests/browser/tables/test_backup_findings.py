@@ -6,9 +6,9 @@ from playwright.sync_api import expect
 
 from tests.browser.browsing import Console
 from tests.browser.tables.using import create_table, key
-from tests.cluster.harness import wait_until
 from tests.local.process import running_local
 from tests.support.enforcing import Server
+from tests.support.waiting import wait_until
 
 
 def test_a_damaged_backup_is_shown(context, tmp_path):

@@ -18,8 +18,9 @@ from tests.browser.tables.using import (
     submit,
     tab,
 )
-from tests.local.console.calls import allow, call, eventually
+from tests.local.console.calls import allow, call
 from tests.local.rewinding.past.test_versions import CHANGES
+from tests.support.waiting import wait_until
 
 
 def recoverable(server, dynamodb, name, *items):
@@ -29,7 +30,9 @@ def recoverable(server, dynamodb, name, *items):
         TableName=name, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True}
     )
     request = {"table_name": name, "key": json.dumps(key("a"))}
-    eventually(lambda: call(server.http, "ReadItemHistory", request).get("trouble") == "")
+    wait_until(
+        lambda: call(server.http, "ReadItemHistory", request).get("trouble") == "", every_s=0.3
+    )
 
 
 def versions(page):

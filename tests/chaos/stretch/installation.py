@@ -16,11 +16,12 @@ from typing import Any, Final
 from unittest import mock
 
 from tests.cluster.fault_table import create_table
-from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, signal_pid, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, signal_pid
 from tests.cluster.regions import ONE_NODE, Stretched, running_stretched
 from tests.cluster.workload import REGION_AT
 from tests.support.children import DYING_WITH_PARENT
 from tests.support.strong_tables import REGIONS
+from tests.support.waiting import wait_until
 
 PAIRS: Final = tuple(combinations(REGIONS, 2))
 ROUND_TRIPS_MS: Final = (40, 150, 110)

@@ -12,9 +12,9 @@ from typing import Any, Final
 from tests.chaos.stretch.installation import BACK_S, ROUND_TRIPS_MS, Installation
 from tests.chaos.stretch.load import EVENTUAL_READ, STRONG_READ, WRITE, Load, Sample, missing_writes
 from tests.chaos.transactions import open_accounts
-from tests.cluster.harness import wait_until
 from tests.support.clients.environment import NO_ANSWER
 from tests.support.strong_tables import REGIONS, is_strong, replica_regions, strong_request
+from tests.support.waiting import wait_until
 
 STEADY: Final = ("strong-0", "strong-1")
 """The tables that stay strong. Transactions span both."""

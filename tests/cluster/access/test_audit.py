@@ -7,10 +7,11 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.switching_on import ITEM, STRANGER, TABLE, Operator
 from tests.support.servers.oidc_issuer import SUBJECT, running_issuer
 from tests.support.sessions import IAM, document, trust
+from tests.support.waiting import wait_until
 
 READS = 1200  # their events fill more than one page
 

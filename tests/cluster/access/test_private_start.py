@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, running_cluster
+from tests.support.waiting import wait_until
 
 PASSWORD = "hunter2-of-a-webhook"
 

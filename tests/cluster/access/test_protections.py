@@ -6,10 +6,11 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.cluster.by_hand import serves_a_stray_router, started
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.switching_on import ITEM, STRANGER, TABLE, Operator
 from tests.support.ports import free_ports
 from tests.support.triggers import zip_function
+from tests.support.waiting import wait_until
 
 ENFORCING = ("--auth=enforce", "--cluster-tls=missing")
 

@@ -8,12 +8,12 @@ import pytest
 from quorate import dynamodb_pb2 as messages
 from quorate.client import signed_channel
 from quorate.dynamodb_pb2_grpc import DynamoDBStub
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, running_regions
 from tests.conformance.tables import create_request
 from tests.support.dax import BareClient, create_cluster, first_of_free_ports
 from tests.support.enforcing import ROOT_KEY, Server
 from tests.support.triggers import refusal
+from tests.support.waiting import wait_until
 
 
 def test_a_request_for_the_other_region_is_refused_with_its_url(region_pair):

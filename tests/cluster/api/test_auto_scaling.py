@@ -1,17 +1,16 @@
 """Application Auto Scaling on a real cluster, by the calls that the AWS CLI's tutorial and Terraform make."""
 
 import time
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 import pytest
 from botocore.config import Config
 
 from tests.cluster.harness import LocalCluster
+from tests.support.waiting import wait_until
 
-Found = TypeVar("Found")
 TIMEOUT_S = 20.0
 
 
@@ -54,15 +53,6 @@ def table(client):
     client.delete_table(TableName=name)
 
 
-def until(look: Callable[[], Found], holds: Callable[[Found], bool]) -> Found:
-    """What a look finds once it is so."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not holds(found := look()):
-        assert time.monotonic() < deadline, found
-        time.sleep(0.1)
-    return found
-
-
 def target(table: str, side: str = "Read") -> dict[str, Any]:
     return {
         "ServiceNamespace": "dynamodb",
@@ -100,7 +90,7 @@ def test_the_tutorial_of_the_developer_guide(client, scaling, table) -> None:
         ServiceNamespace="dynamodb", ResourceId=f"table/{table}", PolicyNames=["MyScalingPolicy"]
     )["ScalingPolicies"]
     assert (policy["PolicyARN"], policy["Alarms"]) == (put["PolicyARN"], put["Alarms"])
-    until(lambda: units(client, table), lambda found: found == (5, 8))
+    wait_until(lambda: units(client, table) == (5, 8), TIMEOUT_S)
     (activity,) = scaling.describe_scaling_activities(
         ServiceNamespace="dynamodb", ResourceId=f"table/{table}"
     )["ScalingActivities"]
@@ -183,7 +173,7 @@ def test_a_scheduled_action_has_its_time(client, scaling, table) -> None:
         Schedule=f"at({at:%Y-%m-%dT%H:%M:%S})",
         ScalableTargetAction={"MinCapacity": 20},
     )
-    until(lambda: units(client, table), lambda found: found == (20, 5))
+    wait_until(lambda: units(client, table) == (20, 5), TIMEOUT_S)
     told = scaling.describe_scaling_activities(
         ServiceNamespace="dynamodb", ResourceId=read["ResourceId"]
     )["ScalingActivities"]

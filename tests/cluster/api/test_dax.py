@@ -8,10 +8,11 @@ from contextlib import closing, contextmanager, suppress
 import boto3
 import pytest
 
-from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.conformance.tables import create_request
 from tests.support.dax import BareClient, DaxRefusal, JavaScriptClient, PythonClient, create_cluster
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 KEY = {"pk": {"S": "a"}}
 

@@ -4,8 +4,8 @@ import time
 
 from botocore.exceptions import ClientError
 
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import THERE, running_regions
+from tests.support.waiting import wait_until
 
 TABLE = "sessions"
 

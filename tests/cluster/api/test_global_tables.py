@@ -14,8 +14,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.up.ports import PortBook
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region, quorate, running_regions
+from tests.support.waiting import wait_until
 
 TABLE = "songs"
 

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
+from tests.support.waiting import wait_until
 
 INDEXES = {
     "all": ("n", {"ProjectionType": "ALL"}),

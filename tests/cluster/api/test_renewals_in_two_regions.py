@@ -5,8 +5,9 @@ from contextlib import ExitStack, contextmanager
 
 import boto3
 
-from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster
 from tests.cluster.regions import HERE, ONE_NODE, THERE, quorate
+from tests.support.waiting import wait_until
 
 TABLE = "sessions"
 DAY_S = 86_400

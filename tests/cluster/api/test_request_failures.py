@@ -10,8 +10,9 @@ from proto.wire.messages import PROTOCOL_VERSION, Hello, Query
 from runtime.cluster.catalog import SYSTEM_TABLE_ID
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.environment import LoopEnvironment, tcp_dial
-from tests.cluster.harness import http_get, wait_until
+from tests.cluster.harness import http_get
 from tests.support import serving
+from tests.support.waiting import wait_until
 
 
 def total(cluster, metric):

@@ -14,8 +14,9 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.harness import CREDENTIALS, LocalCluster, http_get, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, LocalCluster, http_get, running_cluster
 from tests.cluster.operators import second_router
+from tests.support.waiting import wait_until
 
 TABLES = 4
 SECONDS = 10.0

@@ -5,10 +5,11 @@ from contextlib import closing
 import boto3
 import pytest
 
-from tests.cluster.harness import CREDENTIALS, running_cluster, split_partitions, wait_until
+from tests.cluster.harness import CREDENTIALS, running_cluster, split_partitions
 from tests.cluster.lineage import ChildFollower, LatestAdapter, shards_of
 from tests.support import triggers
 from tests.support.clients.streams import is_open
+from tests.support.waiting import wait_until
 
 ONE_PARTITION = {"Tags": [{"Key": "quorate:partitions", "Value": "1"}]}
 

@@ -15,8 +15,9 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from tests.cluster.harness import ROOT, LocalCluster, split_partitions, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, split_partitions
 from tests.cluster.workload import Answer, Clients, WireClient
+from tests.support.waiting import wait_until
 
 Item = dict[str, Any]
 

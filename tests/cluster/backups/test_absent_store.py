@@ -8,8 +8,9 @@ from contextlib import ExitStack
 import pytest
 
 from tests.chaos.disks import small_disk, why_not_mount
-from tests.cluster.harness import http_get, running_cluster, wait_until
+from tests.cluster.harness import http_get, running_cluster
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.needs("mount"), pytest.mark.timeout(900)]
 

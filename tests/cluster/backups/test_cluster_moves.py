@@ -18,10 +18,11 @@ from quorate.client import CHANNEL_OPTIONS, Client, Credentials, bearer_token
 from quorate.errors import ResourceNotFoundException
 from runtime import durable
 from runtime.process.key_files import KeyPair, read_access_key
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.support.enforcing import ACCOUNT, REGION, ROOT_KEY, Server
+from tests.support.waiting import wait_until
 
 TABLES = ("debits", "credits")
 TARGET = {"ServiceNamespace": "dynamodb", "ResourceId": "table/scaled"}

@@ -16,11 +16,11 @@ from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.objects import EncryptedStore
 from runtime.objects.directory import DirectoryStore
 from tests.cluster.backups.mistakes import now
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region
 from tests.local.database import STREAM
 from tests.support.keyed_tables import definition, keep_history, settled
 from tests.support.pinned_objects import pinned_bodies
+from tests.support.waiting import wait_until
 
 TABLE, PREFIX, PRIVATE = "orders", "tenant-17#", "a private matter"
 TENANT = {f"{PREFIX}{number}": PRIVATE for number in range(20)}

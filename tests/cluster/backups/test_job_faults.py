@@ -12,9 +12,10 @@ from contextlib import closing
 import pytest
 
 from runtime.objects.s3 import RETRY_TIMEOUT
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.support.servers.s3_gate import gate_before
 from tests.support.servers.s3_servers import SeaweedFS, running
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
 

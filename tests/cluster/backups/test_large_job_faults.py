@@ -11,9 +11,10 @@ from hashlib import md5
 import pytest
 
 from catalog.rows import CATALOG_GROUP
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.conformance.tables import create_request
 from tests.support.servers.s3_servers import SeaweedFS, running
+from tests.support.waiting import wait_until
 
 OBJECTS, RECORDS, VALUE_BYTES = 4, 10_000, 4000
 """160 MB, which makes three data files."""

@@ -5,7 +5,8 @@ import time
 import pytest
 
 from runtime.archive.formats import BaseName
-from tests.cluster.harness import running_cluster, split_partitions, wait_until
+from tests.cluster.harness import running_cluster, split_partitions
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 

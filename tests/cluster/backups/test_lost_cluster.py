@@ -14,9 +14,10 @@ from botocore.exceptions import ClientError
 from quorate.client import Credentials
 from runtime import durable
 from tests.cluster.backups.test_cluster_moves import given_root, quorate
-from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, running_cluster
 from tests.conformance.tables import create_request
 from tests.support.enforcing import Server
+from tests.support.waiting import wait_until
 
 MAY_READ = {
     "Version": "2012-10-17",

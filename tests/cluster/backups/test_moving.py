@@ -19,10 +19,11 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError
 
 from quorate.testing import local
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 from tests.support.children import DYING_WITH_PARENT
 from tests.support.servers.s3_servers import HOST, Moto, Server, running
+from tests.support.waiting import wait_until
 
 ITEMS = 3000
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from tests.cluster.backups.test_copied_directory import client_of, put
 from tests.cluster.encryption.operating import quorate
-from tests.cluster.harness import LocalCluster, are_together, wait_until
+from tests.cluster.harness import LocalCluster, are_together
+from tests.support.waiting import wait_until
 
 
 def keys(cluster: LocalCluster) -> set[str]:

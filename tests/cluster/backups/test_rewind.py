@@ -19,10 +19,11 @@ from tests.cluster.backups.mistakes import (
     rewind,
     spoil_and_rewind,
 )
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.cluster.workload import WireClient
 from tests.support.keyed_tables import STREAM, keep_history, settled
+from tests.support.waiting import wait_until
 
 SOON = ("--archive-interval", "0.2")
 

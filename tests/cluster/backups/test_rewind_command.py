@@ -18,10 +18,11 @@ from cli.main import build_parser
 from cli.rewinding.deciding import Rules
 from cli.rewinding.running import run_rewind
 from tests.cluster.backups.mistakes import TIMEOUT_S, now
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.docs.examples import blocks_of, commands_of
 from tests.support import enforcing
 from tests.support.keyed_tables import INACCESSIBLE, definition, keep_history, settled, under
+from tests.support.waiting import wait_until
 
 PARSER = build_parser()
 ON_CLUSTER = {

@@ -3,9 +3,9 @@
 import json
 
 from tests.cluster.backups.mistakes import TIMEOUT_S, now
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.support.keyed_tables import definition, keep_history, settled
+from tests.support.waiting import wait_until
 
 TABLE = "orders"
 GOOD = {f"good-{number}": "good" for number in range(50)}

@@ -9,7 +9,7 @@ import pytest
 
 from cli import main as cli
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.switching_on import Operator
 from tests.conformance.tables import create_request
 from tests.integration.cli.analytics.parquet import (
@@ -18,6 +18,7 @@ from tests.integration.cli.analytics.parquet import (
     random_items,
     require_extra,
 )
+from tests.support.waiting import wait_until
 
 ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/"
 ITEMS = random_items(100, 75)

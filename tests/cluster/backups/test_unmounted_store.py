@@ -3,8 +3,9 @@
 import subprocess
 import sys
 
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 REFUSAL = "is not the cluster's backup store"
 

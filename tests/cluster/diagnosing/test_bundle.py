@@ -20,7 +20,7 @@ import quorate
 from cli.main import main as command
 from runtime.inspection.bundle.wording import PACKAGES
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, running_cluster
 from tests.cluster.switching_on import Operator, policy
 from tests.support.function_runner import running_runner
 from tests.support.keyed_tables import (
@@ -34,6 +34,7 @@ from tests.support.keyed_tables import (
 )
 from tests.support.servers.s3_servers import Moto, running
 from tests.support.triggers import connect, zip_function
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("moto_server")
 

@@ -22,9 +22,10 @@ from tests.cluster.diagnosing.planting import (
     long_cable,
     started_like,
 )
-from tests.cluster.harness import ROOT, data_directory, running_cluster, wait_until
+from tests.cluster.harness import ROOT, data_directory, running_cluster
 from tests.cluster.switching_on import STRANGER, TABLE, Operator, policy
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 FIRST, SECOND, THIRD = NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 OF_THE_CATALOG = {

@@ -5,8 +5,9 @@ import re
 import subprocess
 import sys
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.support.stored_bytes import found
+from tests.support.waiting import wait_until
 
 
 def quorate(cluster, *arguments):

@@ -12,13 +12,7 @@ from tests.cluster.encryption.operating import (
     quorate,
     wait_until_settled,
 )
-from tests.cluster.harness import (
-    LocalCluster,
-    running_cluster,
-    scrub,
-    split_partitions,
-    wait_until,
-)
+from tests.cluster.harness import LocalCluster, running_cluster, scrub, split_partitions
 from tests.damage.harm import flip
 from tests.support.keyed_tables import (
     ITEM,
@@ -31,6 +25,7 @@ from tests.support.keyed_tables import (
     settled,
 )
 from tests.support.stored_bytes import spellings
+from tests.support.waiting import wait_until
 
 NODE = "storage-az1-0"
 FEATURES = {

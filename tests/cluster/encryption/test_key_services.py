@@ -14,7 +14,6 @@ from tests.cluster.harness import (
     node_id,
     running_cluster,
     scrub,
-    wait_until,
 )
 from tests.cluster.linearizability import find_violation
 from tests.cluster.workload import Workload
@@ -31,6 +30,7 @@ from tests.support.keyed_tables import (
 )
 from tests.support.servers.key_servers import MotoKms, Vault, silent
 from tests.support.servers.s3_servers import running
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("vault", "moto_server")
 

@@ -13,10 +13,11 @@ from proto.control_pb2_grpc import StorageRecoveryStub
 from tests.cluster.diagnosing.test_bundle import leaks
 from tests.cluster.encryption.operating import quorate
 from tests.cluster.encryption.test_disks import FEATURES, item, key
-from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.local.console.calls import call
 from tests.local.traces.collector import collecting
 from tests.support.keyed_tables import back_up, definition, keep_history, settled
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 60
 COMMANDS = ("status", "partitions", "jobs", "top --once", "advise", "slow-requests", "encryption")

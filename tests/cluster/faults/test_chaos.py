@@ -16,14 +16,8 @@ import pytest
 from tests.chaos.clusters import AttachedCluster
 from tests.chaos.disks import BALLAST, small_disk, why_not_mount
 from tests.chaos.network import IptablesFirewall, find_firewall
-from tests.cluster.harness import (
-    ROOT,
-    LocalCluster,
-    data_directory,
-    is_alive,
-    running_cluster,
-    wait_until,
-)
+from tests.cluster.harness import ROOT, LocalCluster, data_directory, is_alive, running_cluster
+from tests.support.waiting import wait_until
 
 SCRIPTS = ROOT / "deploy" / "chaos"
 NODE = "storage-az3-0"

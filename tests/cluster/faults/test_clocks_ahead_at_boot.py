@@ -4,8 +4,9 @@ import time
 from contextlib import ExitStack
 
 from tests.chaos.sick_machines import hooked, sick
-from tests.cluster.harness import http_get, running_cluster, wait_until
+from tests.cluster.harness import http_get, running_cluster
 from tests.cluster.monitoring.test_metrics import client
+from tests.support.waiting import wait_until
 
 TABLE = "sessions"
 HOUR_S = 3600

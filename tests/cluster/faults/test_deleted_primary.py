@@ -6,9 +6,10 @@ from itertools import count
 
 import pytest
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.workload import Answer, WireClient
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 NEAR, FAR = ({f"storage-az{zone}-{number}" for zone in (1, 2, 3)} for number in (0, 1))
 """The two copysets. The first has the catalog."""

@@ -17,8 +17,9 @@ from admin.control.moves import balance
 from tests.chaos.gaps import Probe, summary
 from tests.chaos.network import bad_network, find_firewall
 from tests.cluster.fault_table import TABLE, create_table, groups_of_table, wait_writable
-from tests.cluster.harness import LocalCluster, http_get, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, http_get, running_cluster
 from tests.cluster.workload import Clients
+from tests.support.waiting import wait_until
 
 KILLED_S = 4.0
 STOPPED_S = 1.0

@@ -14,8 +14,9 @@ from tests.cluster.fault_table import (
     put,
     wait_writable,
 )
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.cluster.harness import LocalCluster
 from tests.cluster.workload import Answer, WireClient, Workload
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("victim", ["leader", "follower", "catalog leader", "router", "admin"])

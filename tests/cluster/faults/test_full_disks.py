@@ -9,8 +9,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.chaos.disks import resize, small_disk, why_not_mount
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("mount")
 

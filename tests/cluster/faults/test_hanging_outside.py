@@ -11,9 +11,10 @@ from botocore.exceptions import ClientError, ReadTimeoutError
 
 from storagenode.engines.write_budget import BUDGET_BYTES
 from tests.cluster.faults.hanging import HOST, Hanging
-from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.support.keyed_tables import definition, keep_history, under
 from tests.support.triggers import connect, create_table, put, url_function
+from tests.support.waiting import wait_until
 
 NO_RETRIES = {"retries": {"total_max_attempts": 1}}
 DEFAULT_THREADS = min(32, os.cpu_count() + 4)

@@ -5,7 +5,8 @@ import signal
 
 import pytest
 
-from tests.cluster.storage_nodes import storage_nodes, until
+from tests.cluster.storage_nodes import storage_nodes
+from tests.support.waiting import until
 
 ITEMS, TEXT = 200, "y" * 100_000
 
@@ -29,7 +30,7 @@ def test_a_returning_node_needs_a_copy_only_if_the_held_log_is_damaged(tmp_path,
                 sizes = [await nodes.metric(name, "held_log_bytes") for name in (leader, follower)]
                 return min(sizes) > ITEMS * len(TEXT) / 2 and len(held_files()) >= 2
 
-            await until(is_held, "both hold the log")
+            await until(is_held, what="both hold the log")
             nodes.kill(leader, follower, signal_number=signal.SIGTERM)
             for file in held_files() if is_damaged else ():
                 file.write_bytes(file.read_bytes().replace(b"yyyy", b"yyzy"))
@@ -39,7 +40,7 @@ def test_a_returning_node_needs_a_copy_only_if_the_held_log_is_damaged(tmp_path,
                 replica = await nodes.replica(away)
                 return replica and replica.item_count == ITEMS + 1
 
-            await until(has_caught_up, f"{away} catches up")
+            await until(has_caught_up, what=f"{away} catches up")
             assert bool(await nodes.metric(away, "snapshot_received_bytes_total")) == is_damaged
             assert bool(await nodes.metric(follower, "held_log_given_up_bytes_total")) == is_damaged
             nodes.start(leader)
@@ -47,6 +48,6 @@ def test_a_returning_node_needs_a_copy_only_if_the_held_log_is_damaged(tmp_path,
             async def is_released():
                 return not held_files()
 
-            await until(is_released, "the files are gone")
+            await until(is_released, what="the files are gone")
 
     asyncio.run(run())

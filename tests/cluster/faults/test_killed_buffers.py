@@ -9,8 +9,9 @@ from itertools import count
 import pytest
 
 from tests.chaos.blob_files import ALWAYS, blobs_from, wait_for_change
-from tests.cluster.harness import data_directory, running_cluster, scrub, wait_until
+from tests.cluster.harness import data_directory, running_cluster, scrub
 from tests.cluster.workload import Answer, WireClient
+from tests.support.waiting import wait_until
 
 WRITERS = 4
 KEYS = 40

@@ -6,9 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from quorate.client import Client
 from quorate.errors import OutcomeUnknown
-from tests.cluster.harness import running_cluster, split_partitions, wait_until
+from tests.cluster.harness import running_cluster, split_partitions
 from tests.conformance.tables import create_request
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 PLAIN = [f"plain-{number}" for number in range(5)]
 TRANSACTED = ["transacted-0", "transacted-1"]

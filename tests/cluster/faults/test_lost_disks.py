@@ -29,11 +29,11 @@ from tests.cluster.harness import (
     running_cluster,
     scrub,
     signal_pid,
-    wait_until,
 )
 from tests.cluster.workload import Answer, WireClient, Workload
 from tests.damage import harm
 from tests.damage.tables import regions
+from tests.support.waiting import wait_until
 
 
 def test_an_emptied_disk_is_whole_again_by_itself_under_load(own_cluster: LocalCluster):

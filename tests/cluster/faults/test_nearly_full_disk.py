@@ -8,8 +8,9 @@ import pytest
 
 from tests.chaos.disks import resize, small_disk, why_not_mount
 from tests.cluster.fault_table import TABLE, create_table, wait_writable
-from tests.cluster.harness import is_whole, running_cluster, wait_until
+from tests.cluster.harness import is_whole, running_cluster
 from tests.cluster.operators import Writers, quorate, start_node
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("mount")
 

@@ -12,11 +12,12 @@ import pytest
 
 from quorate import errors
 from quorate.client import Client, Credentials, tls_credentials
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.conformance.tables import create_request
 from tests.local.grpc_api.both_clients import BOTH_CLIENTS, records
 from tests.support.enforcing import ROOT_KEY
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("nginx")
 both_clients = pytest.mark.parametrize("connect", BOTH_CLIENTS.values(), ids=list(BOTH_CLIENTS))

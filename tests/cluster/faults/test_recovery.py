@@ -11,7 +11,8 @@ import boto3
 from cli.main import main as command
 from quorate.client import Client
 from runtime.process.key_files import read_access_key
-from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster
+from tests.support.waiting import wait_until
 
 LOST = ("storage-az2-0", "storage-az3-0")
 EACH_LOST = ("--lost", LOST[0], "--lost", LOST[1])

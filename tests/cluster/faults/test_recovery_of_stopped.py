@@ -17,8 +17,9 @@ from runtime.process.leveldb_binding import plyvel
 from runtime.process.privacy import IGNORE_FILE
 from storagenode.encryption.inventory import FILES, KEY_KINDS
 from storagenode.engines.engine import DATA, EXPIRY, FEED, group_of_key
-from tests.cluster.harness import ROOT, running_cluster, scrub, wait_until
+from tests.cluster.harness import ROOT, running_cluster, scrub
 from tests.support.keyed_tables import STREAM, definition, keep_history, settled
+from tests.support.waiting import wait_until
 
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 CONSENT = ("--yes", *(f"--lost={name}" for name in NODES[1:]))

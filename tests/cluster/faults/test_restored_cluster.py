@@ -9,7 +9,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from runtime.process.channels import open_blocking_channel
 from storagenode.new_identity.main import renew
 from tests.cluster.fault_table import TABLE, create_table
-from tests.cluster.harness import LocalCluster, data_directory, http_get, is_alive, wait_until
+from tests.cluster.harness import LocalCluster, data_directory, http_get, is_alive
+from tests.support.waiting import wait_until
 
 ITEM = {"pk": {"S": "one"}}
 

@@ -5,8 +5,8 @@ import signal
 import time
 
 from proto import control_pb2
-from tests.cluster.harness import wait_until
-from tests.cluster.storage_nodes import GROUP, storage_nodes, until
+from tests.cluster.storage_nodes import GROUP, storage_nodes
+from tests.support.waiting import until, wait_until
 
 ITEMS, TEXT = 80, "y" * 100_000
 NO_HELD_LOG = ("--held-log-percent", "0")
@@ -39,7 +39,7 @@ async def received(nodes, name, count=2 << 20):
     async def enough():
         return await nodes.metric(name, "snapshot_received_bytes_total") >= count
 
-    await until(enough, f"{name} received {count} bytes")
+    await until(enough, what=f"{name} received {count} bytes")
     assert await nodes.metric(name, "snapshots_received_total") == 0
 
 
@@ -48,7 +48,7 @@ async def caught_up(nodes, name, items, timeout_s=40):
         replica = await nodes.replica(name)
         return replica and replica.item_count == items
 
-    await until(whole, f"{name} catches up", timeout_s)
+    await until(whole, timeout_s, f"{name} catches up")
 
 
 async def alike(nodes):
@@ -61,7 +61,7 @@ async def alike(nodes):
             and len({(r.applied_index, r.item_count, r.size_bytes) for r in replicas}) == 1
         )
 
-    await until(agree, "all replicas at the same state")
+    await until(agree, what="all replicas at the same state")
 
 
 def test_a_node_that_was_away_too_long_is_brought_back_by_a_snapshot(tmp_path):
@@ -142,7 +142,7 @@ def test_a_transfer_outlives_a_change_of_leader(tmp_path):
             async def handed_over():
                 return (await nodes.replica(other)).role == "leader"
 
-            await until(handed_over, f"{other} leads")
+            await until(handed_over, what=f"{other} leads")
             nodes.start(away)
             await caught_up(nodes, away, ITEMS + 1)
             assert await nodes.metric(away, "snapshots_resumed_total") == 1
@@ -179,7 +179,7 @@ def test_writes_go_on_while_a_snapshot_is_sent(tmp_path, record_property):
                 async def reached():
                     return written >= goal or any(w.done() for w in writers)
 
-                await until(reached, f"{count} more writes")
+                await until(reached, what=f"{count} more writes")
 
             await some(400)
             nodes.start(away)

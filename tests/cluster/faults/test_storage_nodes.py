@@ -16,16 +16,9 @@ from datamodel.items.key_encoding import encode_key
 from proto import control_pb2
 from proto.wire.messages import RETURN_UPDATED_NEW, UPDATE, Action, Stats, StatsReply
 from raft.node_log import RECEIPT_MAGIC
-from tests.cluster.storage_nodes import (
-    GROUP,
-    ROOT,
-    RUN,
-    SCHEMA,
-    TABLE,
-    storage_nodes,
-    until,
-)
+from tests.cluster.storage_nodes import GROUP, ROOT, RUN, SCHEMA, TABLE, storage_nodes
 from tests.support import thresholds
+from tests.support.waiting import until, wait_until
 
 
 def test_a_copy_that_arrives_when_its_write_is_forgotten_undoes_no_later_write(
@@ -47,11 +40,11 @@ def test_a_copy_that_arrives_when_its_write_is_forgotten_undoes_no_later_write(
                 assert await nodes.get("key") == "second"
                 return not is_acknowledged
 
-            await until(is_refused, "the write is forgotten")
+            await until(is_refused, what="the write is forgotten")
             assert nodes.kill(*nodes.names, signal_number=signal.SIGTERM) == [0, 0, 0]
             nodes.start()
             await nodes.leader()
-            await until(is_refused, "the restarted nodes refuse the copy")
+            await until(is_refused, what="the restarted nodes refuse the copy")
 
     asyncio.run(run())
 
@@ -67,13 +60,13 @@ def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):
             async def refused():
                 return nodes.log_has("b", "the catalog's replica is not on this disk any more")
 
-            await until(refused, "b knows what it lost")
+            await until(refused, what="b knows what it lost")
             assert await nodes.replica("b", 0) is None
 
             async def is_set_aside():
                 return nodes.log_has("b", "data directory is damaged and set aside")
 
-            await until(is_set_aside, "b starts as a new disk")
+            await until(is_set_aside, what="b starts as a new disk")
             assert "went back in time" in (tmp_path / "b.damaged-1" / "reason").read_text()
             assert await nodes.put("after")
             assert await nodes.get("before") == "x"
@@ -100,7 +93,7 @@ def test_rot_in_the_end_of_a_log_is_not_taken_for_a_torn_write(tmp_path):
             async def given_up():
                 return nodes.log_has(victim, "data directory is damaged and set aside")
 
-            await until(given_up, "the damage is noticed")
+            await until(given_up, what="the damage is noticed")
             assert nodes.log_has(victim, "was durable")
             assert await nodes.put("after")
 
@@ -126,7 +119,7 @@ def test_acknowledged_writes_survive_kill_9_of_the_leader_and_of_all(tmp_path):
                 async def reached():
                     return len(acknowledged) >= goal
 
-                await until(reached, f"{count} more writes")
+                await until(reached, what=f"{count} more writes")
 
             writers = [asyncio.create_task(writer(f"w{n}")) for n in range(8)]
             try:
@@ -157,7 +150,7 @@ def test_acknowledged_writes_survive_kill_9_of_the_leader_and_of_all(tmp_path):
                     and len({(r.applied_index, r.item_count, r.size_bytes) for r in replicas}) == 1
                 )
 
-            await until(agree, "all replicas at the same state")
+            await until(agree, what="all replicas at the same state")
 
     asyncio.run(run())
 
@@ -218,7 +211,7 @@ def test_closing_a_replica_deletes_its_data_for_good(tmp_path):
             nodes.kill(*nodes.names)
             nodes.start()
             for name in nodes.names:
-                await until(lambda name=name: nodes.status(name), "status")
+                await until(lambda name=name: nodes.status(name), what="status")
                 assert await nodes.replica(name) is None
             request = control_pb2.OpenReplicaRequest(partition=partition, replica_id=1)
             with pytest.raises(grpc.aio.AioRpcError) as refused:
@@ -247,10 +240,7 @@ def test_a_data_directory_serves_one_process_and_one_name(tmp_path):
             cwd=ROOT, stderr=stderr,
         )  # fmt: skip
     try:
-        deadline = time.monotonic() + 20
-        while "cluster founded" not in (tmp_path / "log").read_text():
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        wait_until(lambda: "cluster founded" in (tmp_path / "log").read_text(), 20)
         second = attempt("a", data)
         assert second.returncode == 78
         assert "is in use by another storage node process" in second.stderr

@@ -13,10 +13,11 @@ import pytest
 from botocore.exceptions import ClientError
 
 from datamodel.items.key_encoding import KeySchema, encode_key
-from tests.cluster.harness import LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, running_cluster
 from tests.cluster.table_secrets import stored_schema
 from tests.cluster.workload import Answer, WireClient
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 TABLE = "unreachable"
 PARTITIONS = 8

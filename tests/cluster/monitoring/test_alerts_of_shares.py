@@ -4,13 +4,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.cluster.prometheus import scraping
 from tests.cluster.regions import ONE_NODE, running_stretched
 from tests.conformance.tables import create_request
 from tests.local.traces.queries import rules
 from tests.support.keyed_tables import settled
 from tests.support.strong_tables import HERE, REGIONS, make_strong
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.needs("prometheus"), pytest.mark.timeout(900)]
 

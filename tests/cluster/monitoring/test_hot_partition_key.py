@@ -10,11 +10,12 @@ import pytest
 from admin.control.console import survey
 from cli import main as cli
 from runtime.process.relay import ANY_TABLE
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.conformance.tables import create_request
 from tests.local.console.calls import call
 from tests.local.console.test_admin import relay
 from tests.local.database import on_loop, started
+from tests.support.waiting import wait_until
 
 SHARE = pytest.approx(0.3, rel=0.2)
 TABLE = create_request("items", "SS", Tags=[{"Key": "quorate:partitions", "Value": "4"}])

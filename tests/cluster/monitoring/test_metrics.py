@@ -6,10 +6,11 @@ from collections import Counter
 import boto3
 import pytest
 
-from tests.cluster.harness import http_get, running_cluster, wait_until
+from tests.cluster.harness import http_get, running_cluster
 from tests.cluster.workload import Answer, WireClient
 from tests.conformance.tables import create_request
 from tests.local.database import STREAM
+from tests.support.waiting import wait_until
 
 ROUNDS = 30
 

@@ -13,7 +13,7 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.cluster.harness import CREDENTIALS, http_get, wait_until
+from tests.cluster.harness import CREDENTIALS, http_get
 from tests.cluster.prometheus import scraping
 from tests.cluster.regions import THERE, quorate, running_regions
 from tests.conformance.tables import create_request
@@ -27,6 +27,7 @@ from tests.local.traces.queries import (
     variables,
 )
 from tests.support.triggers import connect, url_function
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.needs("prometheus", "promtool"), pytest.mark.timeout(900)]
 

@@ -17,11 +17,12 @@ from catalog.tables.system_tables import TOKENS_TABLE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from router.slow_requests.log import BURST, ENTRIES_PER_S
 from router.transports.grpc_calls.failures import REQUEST_ID_KEY
-from tests.cluster.harness import ROOT, http_get, running_cluster, wait_until
+from tests.cluster.harness import ROOT, http_get, running_cluster
 from tests.local.console.calls import call, create_table
 from tests.support.dax import BareClient, DaxRefusal, create_cluster
 from tests.support.enforcing import ROOT_KEY, Server
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 

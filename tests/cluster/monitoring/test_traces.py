@@ -7,9 +7,10 @@ import grpc
 import pytest
 
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
-from tests.cluster.harness import http_get, running_cluster, wait_until
+from tests.cluster.harness import http_get, running_cluster
 from tests.conformance.tables import create_request
 from tests.local.traces.collector import CLIENT_SPAN, children, collecting, shape, traceparent
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)
 

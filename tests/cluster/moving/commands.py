@@ -6,7 +6,8 @@ import subprocess
 import sys
 import threading
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
+from tests.support.waiting import wait_until
 
 PATIENCE_S = 120.0
 

@@ -8,10 +8,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.cluster.harness import ROOT, running_cluster, split_partitions, wait_until
+from tests.cluster.harness import ROOT, running_cluster, split_partitions
 from tests.cluster.moving.commands import PATIENCE_S, Command
 from tests.cluster.moving.writers import EXPIRY, Writers
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timed
 

@@ -5,8 +5,9 @@ import os
 import subprocess
 import sys
 
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.local.applying.templates import PROVISIONED, expiry, index, scaling, template
+from tests.support.waiting import wait_until
 
 ORDERS = {"TableName": "orders"}
 ITEMS = 50

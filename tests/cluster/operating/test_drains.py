@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.fault_table import TABLE, create_table
-from tests.cluster.harness import LocalCluster, is_whole, running_cluster, wait_until
+from tests.cluster.harness import LocalCluster, is_whole, running_cluster
 from tests.cluster.operators import Writers, quorate, start_node
+from tests.support.waiting import wait_until
 
 PARTITIONS = 6
 

@@ -20,8 +20,9 @@ from tests.chaos.feeds import FeedChecks
 from tests.chaos.stream_checks import EXPIRY
 from tests.chaos.tables import INDEXES, dress, index_members
 from tests.cluster.fault_table import create_table
-from tests.cluster.harness import is_whole, running_cluster, wait_until
+from tests.cluster.harness import is_whole, running_cluster
 from tests.cluster.workload import Answer, Clients, WireClient
+from tests.support.waiting import wait_until
 
 TABLE = "growing"
 STORAGE_NODES = 5

@@ -12,14 +12,8 @@ from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import index_of_key
 from datamodel.items.stored_items import open_record, pack_record
 from runtime.process.leveldb_binding import plyvel
-from tests.cluster.harness import (
-    LocalCluster,
-    data_directory,
-    http_get,
-    running_cluster,
-    scrub,
-    wait_until,
-)
+from tests.cluster.harness import LocalCluster, data_directory, http_get, running_cluster, scrub
+from tests.support.waiting import wait_until
 
 TABLE = "orders"
 TYPES = {"pk": "S", "sk": "S", "g": "S", "h": "N"}

@@ -16,10 +16,11 @@ from botocore.exceptions import ClientError
 from cli.client.tables import ITEMS_STATE_TABLE
 from cli.main import main
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.cluster.switching_on import Operator
 from tests.conformance.tables import create_request
 from tests.local.items.served import item, values
+from tests.support.waiting import wait_until
 
 ARN = "arn:aws:dynamodb:us-east-1:000000000000:table"
 ADD = ("--update-expression", "ADD n :one", "--all-items", *values(one=1), "--yes", "--json")

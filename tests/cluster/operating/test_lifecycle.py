@@ -9,15 +9,9 @@ import sys
 import time
 from pathlib import Path
 
-from tests.cluster.harness import (
-    ROOT,
-    LocalCluster,
-    http_get,
-    is_alive,
-    running_cluster,
-    wait_until,
-)
+from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, running_cluster
 from tests.cluster.workload import WireClient
+from tests.support.waiting import wait_until
 
 IDLE_CLUSTER_BYTES_MAX = 460 * 1000 * 1000
 """Shared pages count in each process, such as the 6 MB of the library that encrypts."""

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from datamodel.items.key_encoding import encode_key
-from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
+from tests.cluster.harness import ROOT, LocalCluster, running_cluster
 from tests.cluster.table_secrets import stored_schema
+from tests.support.waiting import wait_until
 
 HOT_SHARE = 0.6
 

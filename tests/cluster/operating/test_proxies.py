@@ -4,8 +4,9 @@ import socket
 import subprocess
 import sys
 
-from tests.cluster.harness import ROOT, running_cluster, wait_until
+from tests.cluster.harness import ROOT, running_cluster
 from tests.cluster.workload import WireClient
+from tests.support.waiting import wait_until
 
 
 def test_a_cluster_uses_no_proxy(tmp_path, monkeypatch):

@@ -24,11 +24,12 @@ from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import error_detail
 from runtime.time_bounds import STOP_S
 from services.dax.wire.cbor import decode_all, encode
-from tests.cluster.harness import CREDENTIALS, http_get, is_alive, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, http_get, is_alive, running_cluster
 from tests.cluster.operating.test_tls import certs  # noqa: F401
 from tests.conformance.tables import create_request
 from tests.support.dax import BareClient, create_cluster
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 from tests.unit.router.transports.http_harness import request
 
 PROXY = "127.0.0.2"

@@ -10,8 +10,9 @@ from cli.main import main
 from quorate.client import Credentials, signed_channel
 from runtime.process.key_files import KeyPair
 from runtime.process.tls.cluster import open_operator_channel
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.switching_on import FLAGS, STRANGER, Operator
+from tests.support.waiting import wait_until
 
 
 def test_no_signed_request_fails_and_no_secret_is_shown(tmp_path, monkeypatch):

@@ -1,8 +1,9 @@
 """A rolling restart of the storage nodes under vector searches."""
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.support.searching_cluster import node_metrics, restart_in_turn, searching
 from tests.support.vectors import index, item, keys, search, table
+from tests.support.waiting import wait_until
 
 NAMES = [f"{number:02}" for number in range(25)]
 

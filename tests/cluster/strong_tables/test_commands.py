@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.cluster.regions import quorate
 from tests.conformance.tables import create_request
 from tests.integration.cli.analytics.parquet import items_in, require_extra
 from tests.local.database import INDEX
 from tests.support.strong_tables import HERE, REGIONS, THERE, make_strong
+from tests.support.waiting import wait_until
 
 KEY = '{"pk": "a"}'
 

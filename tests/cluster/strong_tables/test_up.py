@@ -12,12 +12,13 @@ from botocore.config import Config
 
 from runtime.process.key_files import read_access_key
 from tests.cluster.by_hand import serves_a_stray_router
-from tests.cluster.harness import http_get, wait_until
+from tests.cluster.harness import http_get
 from tests.cluster.regions import ONE_NODE, quorate, running_stretched
 from tests.conformance.tables import create_request
 from tests.containers.manual import Shell, blocks_of
 from tests.support.ports import free_ports
 from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD, make_strong
+from tests.support.waiting import wait_until
 
 STEPS = blocks_of("strong-tables.md", "step")
 CERTIFICATES = "stretch-secrets/certs"

@@ -9,16 +9,10 @@ from contextlib import closing
 import boto3
 
 from tests.chaos.triggers import counters_with_functions
-from tests.cluster.harness import (
-    CREDENTIALS,
-    ROOT,
-    http_get,
-    running_cluster,
-    split_partitions,
-    wait_until,
-)
+from tests.cluster.harness import CREDENTIALS, ROOT, http_get, running_cluster, split_partitions
 from tests.cluster.operators import second_admin
 from tests.support.triggers import connect, create_table, put, zip_function
+from tests.support.waiting import wait_until
 
 WRITES = """
 import boto3

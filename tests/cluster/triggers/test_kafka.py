@@ -2,11 +2,12 @@
 
 import json
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import running_cluster
 from tests.cluster.operators import second_admin
 from tests.local.triggers.test_kafka_fences import TOPIC, Cut
 from tests.support.servers.kafka_broker import PRODUCE, kafka_broker
 from tests.support.triggers import create_table, put
+from tests.support.waiting import wait_until
 
 
 def versions(messages):

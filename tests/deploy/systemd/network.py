@@ -11,7 +11,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 HERE = Path(__file__).parent
 SUBNET = "192.0.2"

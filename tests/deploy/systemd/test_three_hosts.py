@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.deploy.systemd.network import HERE, OPERATOR_ADDRESS, Network
 from tests.packaging.installation import build, copy_source
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.needs("systemd-analyze", "dbus-daemon", "sudo", "ip", "curl", "moto_server"),

@@ -3,7 +3,8 @@
 import subprocess
 import sys
 
-from tests.cluster.harness import ROOT, is_alive, wait_until
+from tests.cluster.harness import ROOT, is_alive
+from tests.support.waiting import wait_until
 
 PARENT = """
 import subprocess, sys

@@ -14,6 +14,7 @@ from tests.local.cloudwatch.test_permissions import checking
 from tests.local.database import HERE, Refused, on_loop, started
 from tests.local.permissions.harness import DENIED, ROOT, allow, user
 from tests.simulation.clusters.fake_http import HANG_UP, FakeHttpClient, FakeServer, Step
+from tests.support.waiting import until
 
 TOPIC = f"arn:aws:sns:{HERE}:000000000000:ops"
 ARN = f"arn:aws:cloudwatch:{HERE}:000000000000:alarm:"
@@ -65,8 +66,7 @@ class Watch:
         await self.db.advance(71 - self.db.now() % 60)
         admin = self.db._instance.regions[HERE].admin
         # A starved admin can be without its lease for a moment, and then makes no pass.
-        while not (admin.lease.is_held and admin.catalog.is_current):  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
+        await until(lambda: admin.lease.is_held and admin.catalog.is_current)
         await admin.reconcile_now()
 
     async def refuses(self, operation, message, **members):

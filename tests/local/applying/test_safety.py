@@ -12,7 +12,6 @@ from cli.client.replicator_state import StateTable
 from cli.copying.following.options import Options
 from cli.copying.following.replicator import Replicator
 from cli.main import main
-from tests.cluster.harness import wait_until
 from tests.local.applying.templates import (
     expiry,
     index,
@@ -22,6 +21,7 @@ from tests.local.applying.templates import (
     tags,
     template,
 )
+from tests.support.waiting import wait_until
 
 ORDERS = {"TableName": "orders"}
 ITEM = {"pk": {"S": "a"}, "sk": {"S": "b"}}

@@ -18,10 +18,10 @@ from router.main import endpoints_of
 from runtime.cluster.catalog import insert
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
-from tests.cluster.harness import wait_until
 from tests.local.backups.operators import ACCOUNT, operated
 from tests.local.database import HERE, INDEX, STREAM
 from tests.support import dax, keyed_tables, triggers, vectors
+from tests.support.waiting import wait_until
 
 OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
 KINESIS = f"arn:aws:kinesis:{HERE}:{ACCOUNT}:stream/changes"

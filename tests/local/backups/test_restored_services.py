@@ -13,7 +13,6 @@ from catalog.backups.rows import BackupRow
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from catalog.triggers.rows import FunctionRow, MappingRow
 from runtime.cluster.catalog import CatalogClient, WriteOutcomeUnknown
-from tests.cluster.harness import wait_until
 from tests.local.backups.everything import (
     DASHBOARD,
     KINESIS,
@@ -26,6 +25,7 @@ from tests.local.backups.everything import (
 from tests.local.backups.operators import missing
 from tests.local.database import on_loop
 from tests.support import dax, triggers
+from tests.support.waiting import wait_until
 
 KEY = ("--master-key", OLD_KEY)
 

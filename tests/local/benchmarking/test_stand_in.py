@@ -20,9 +20,10 @@ from cli.benchmarking import running, table
 from cli.client import endpoints
 from cli.main import main
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.benchmarking.stand_in import refusal, running_stand_in
 from tests.support.children import INTERRUPTIBLE
+from tests.support.waiting import wait_until
 
 REHEARSED = table._REHEARSALS
 

@@ -1,7 +1,6 @@
 """Requests to the console's paths, as a browser or a script would send them."""
 
 import json
-import time
 from contextlib import closing
 from http.client import HTTPConnection
 
@@ -9,6 +8,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 
 from tests.support.enforcing import REGION, ROOT_KEY
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 90
 
@@ -36,15 +36,6 @@ def call(endpoint, name, request=None, key=ROOT_KEY, headers=(), signed_for=None
     return {"code": answer["__type"].rpartition("#")[2], "message": message}
 
 
-def eventually(look):
-    """What `look` returns once that is true."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (found := look()):
-        assert time.monotonic() < deadline, "it did not come about"
-        time.sleep(0.3)
-    return found
-
-
 def allow(action, resource="*", **more):
     return {"Effect": "Allow", "Action": action, "Resource": resource, **more}
 
@@ -62,7 +53,7 @@ def create_table(dynamodb, name, *keys, **more):
         BillingMode="PAY_PER_REQUEST",
         **more,
     )
-    eventually(lambda: dynamodb.describe_table(TableName=name)["Table"]["TableStatus"] == "ACTIVE")
+    wait_until(lambda: dynamodb.describe_table(TableName=name)["Table"]["TableStatus"] == "ACTIVE")
 
 
 def warm(dynamodb, table, key):

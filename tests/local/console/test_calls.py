@@ -7,8 +7,9 @@ import pytest
 
 from quorate.client import Credentials
 from runtime.process.relay import CALLS
-from tests.local.console.calls import allow, call, create_table, eventually, warm
+from tests.local.console.calls import allow, call, create_table, warm
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
+from tests.support.waiting import wait_until
 
 TABLE_ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/warm"
 
@@ -85,7 +86,7 @@ def test_bad_requests_get_a_reason(server, name, body, code):
 
 def test_keys_are_named_only_to_those_who_may_scan_and_outlive_the_admins_memory(server):
     with closing(server.client("dynamodb")) as dynamodb:
-        eventually(lambda: warm(dynamodb, "warm", "secret-key") or hottest(server)[1])
+        wait_until(lambda: warm(dynamodb, "warm", "secret-key") or hottest(server)[1], every_s=0.3)
     named = [[["pk", "secret-key"]]]
     heat = allow("quorate:HotPartitions")
     own_keys = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": "mine"}}
@@ -113,8 +114,8 @@ def test_keys_are_named_only_to_those_who_may_scan_and_outlive_the_admins_memory
     ):
         key = server.new_user(name, advise, *statements)
         with closing(server.client("dynamodb")) as dynamodb:
-            assert eventually(
-                lambda key=key: warm(dynamodb, "warm", "secret-key") or advised(key)
+            assert wait_until(
+                lambda key=key: warm(dynamodb, "warm", "secret-key") or advised(key), every_s=0.3
             ) == [keys]
 
     server.advance_clock(3600)
@@ -136,6 +137,6 @@ def test_the_trail_has_sign_ins_and_refusals_and_no_repeats(server):
         own = (each for each in found if each["userIdentity"].get("userName") == "audited")
         return sorted(each["eventName"] for each in own)
 
-    eventually(lambda: len(names()) >= 4)
+    wait_until(lambda: len(names()) >= 4, every_s=0.3)
     assert names() == ["ClusterStatus", "ReadAuditTable", "ReadAuditTable", "SignIn"]
     assert names(only_refused=True) == ["ReadAuditTable", "ReadAuditTable"]

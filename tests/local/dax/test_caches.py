@@ -13,13 +13,13 @@ from quorate.testing import local
 from services.dax.control import OPERATIONS
 from services.dax.wire.cbor import encode
 from services.dax.wire.methods import MAGIC
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.permissions.harness import allow, only
 from tests.support.dax import JavaScriptClient, create_cluster, dax_client
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
 from tests.support.ports import free_ports
 from tests.support.triggers import refusal
+from tests.support.waiting import wait_until
 
 TABLE = {"TableName": "items"}
 

@@ -44,6 +44,7 @@ from tests.support import triggers
 from tests.support.keyed_tables import back_up, definition, settled
 from tests.support.plain_keys import plain_keys
 from tests.support.servers.kafka_broker import PRODUCE, kafka_broker
+from tests.support.waiting import until
 
 ARN = f"arn:aws:dynamodb:{HERE}:{ACCOUNT}:table/orders"
 POLICY = policy(Resource=ARN, Principal={"AWS": ACCOUNT})
@@ -66,12 +67,6 @@ async def commit(cluster, name="orders"):
         lambda view: (table := view.tables[name]).converted_from and table.status == "ACTIVE"
     )
     await cluster.database.router(HERE).catalog.catch_up()
-
-
-async def until(holds):
-    async with asyncio.timeout(120):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
 
 
 @contextmanager
@@ -153,14 +148,14 @@ async def test_a_table_keeps_all_that_it_has_and_its_triggers_lose_nothing(tmp_p
 
             world.is_away = True
             await cluster.put("orders", "a", n={"N": "1"})
-            await until(lambda: len(world.refused) == 2)
+            await until(lambda: len(world.refused) == 2, 120)
             await commit(cluster)
             await cluster.put("orders", "a", "b", n={"N": "2"})
             assert await asyncio.to_thread(settings_of, cluster.client) == before
             (destination,) = view.rows(DestinationRow).values()
             assert view.table_groups(destination.former_table_id), "the old changes are kept"
             world.is_away = False
-            await until(lambda: "b" in world.called and len(world.records) >= 4)
+            await until(lambda: "b" in world.called and len(world.records) >= 4, 120)
 
             assert [each for each in world.called if each != "b"] == ["first", "a", "a"]
             changes = [each["dynamodb"]["NewImage"] for each in world.records]
@@ -207,14 +202,14 @@ async def test_kafka_gets_the_rest_of_its_snapshot_and_then_the_changes_of_both_
             await cluster.call(
                 "EnableKinesisStreamingDestination", TableName="orders", StreamArn=topic
             )
-            await until(has_sent.is_set)
+            await until(has_sent.is_set, 120)
             await cluster.put("orders", "a", n={"N": "1"})
             await commit(cluster)
             await cluster.put("orders", "a", n={"N": "2"})
             await cluster.until(lambda view: "its streaming destination" in str(view.jobs))
             may_send.set()
             assert (await convert(cluster)).code == 0
-            await until(lambda: any(b'"n":2' in value for _, value in broker.committed))
+            await until(lambda: any(b'"n":2' in value for _, value in broker.committed), 120)
     sent = [json.loads(value) for _, value in broker.committed]
     assert {each["after"]["pk"] for each in sent if each["op"] == "r"} >= set("012345")
     assert [each["after"]["n"] for each in sent if each["op"] != "r"] == [1, 2]
@@ -297,7 +292,7 @@ async def test_an_interrupted_command_is_run_again_and_a_cancelled_one_fails(tmp
             assert (ran.code, "goes on in the background" in ran.err) == (1, True), ran
             assert "has not ended: orders is being copied" in await cluster.said("encryption")
             watching = asyncio.create_task(convert(cluster, err=(told := io.StringIO())))
-            await until(lambda: "orders: being copied" in told.getvalue())
+            await until(lambda: "orders: being copied" in told.getvalue(), 120)
             assert (await convert(cluster, "orders", "--cancel")).code == 0
             assert (await watching).code == 1
             await cluster.until(lambda view: not view.jobs)

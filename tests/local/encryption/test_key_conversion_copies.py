@@ -17,11 +17,12 @@ from proto.admin_pb2 import ConvertKeysRequest
 from tests.local.backups.everything import OLD_KEY
 from tests.local.database import Refused, on_loop
 from tests.local.encryption.keyed import keyed
-from tests.local.encryption.test_key_conversion import commit, convert, until, with_orders
+from tests.local.encryption.test_key_conversion import commit, convert, with_orders
 from tests.simulation.patching import mutated
 from tests.support import vectors
 from tests.support.keyed_tables import under
 from tests.support.plain_keys import plain_keys
+from tests.support.waiting import until
 
 
 @contextmanager
@@ -47,13 +48,13 @@ async def test_the_kms_key_protects_the_copy_from_its_first_item(tmp_path):
 
         with mutated([(Side, "write", noting)]), no_fence():
             await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name="orders"), None)
-            await until(lambda: supplied)
+            await until(lambda: supplied, 120)
             with pytest.raises(Refused, match=r"ResourceInUseException.*KMS key of table orders"):
                 await cluster.call(
                     "UpdateTable", TableName="orders", SSESpecification={"Enabled": False}
                 )
             await cluster.call("KMS.DisableKey", KeyId=key)
-            await until(lambda: any(key in waiting_reason(job) for job in view.jobs.values()))
+            await until(lambda: any(key in waiting_reason(job) for job in view.jobs.values()), 120)
         assert all(supplied)
         await cluster.call("KMS.EnableKey", KeyId=key)
         assert (await convert(cluster, "orders")).code == 0
@@ -95,7 +96,7 @@ async def test_a_backup_that_begins_just_before_the_fence_ends_and_none_begins_b
         back_up = handlers[CREATE_BACKUP.name]
 
         async def slow_backup(job):
-            await until(lambda: refusals and not view.tables["orders"].is_fenced)
+            await until(lambda: refusals and not view.tables["orders"].is_fenced, 120)
             return await back_up(job)
 
         handlers[CREATE_BACKUP.name] = slow_backup

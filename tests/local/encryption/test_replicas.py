@@ -3,7 +3,6 @@
 import pytest
 
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.support.keyed_tables import (
     INACCESSIBLE,
     ITEM,
@@ -16,6 +15,7 @@ from tests.support.keyed_tables import (
     settled,
     under,
 )
+from tests.support.waiting import wait_until
 
 THERE = "eu-west-1"
 

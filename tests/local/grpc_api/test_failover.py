@@ -9,9 +9,9 @@ import pytest
 from quorate import errors
 from quorate._client import pipelines
 from quorate.client import AsyncClient
-from tests.cluster.harness import wait_until
 from tests.local.grpc_api.both_clients import records
 from tests.support.enforcing import ROOT_KEY
+from tests.support.waiting import wait_until
 
 KEY = {"pk": 1, "sk": 2}
 ADD = {"Key": KEY, "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": {":one": 1}}

@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.cluster.harness import ROOT, http_get
 from tests.support.enforcing import ROOT_KEY
+from tests.support.waiting import wait_until
 
 PRELUDE = """
 import asyncio, os, sys, threading, time

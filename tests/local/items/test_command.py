@@ -11,11 +11,11 @@ import pytest
 from cli.base.failures import CommandFailed
 from cli.client.tables import ITEMS_STATE_TABLE
 from cli.items.jobs import JobTable
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
 from tests.local.items.test_crashes import Killed
+from tests.support.waiting import wait_until
 
 ADD = ("--update-expression", "ADD n :one", "--all-items", *values(one=1))
 ODD = ("--filter-expression", "odd = :one", *values(one=1))

@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.docs.examples import ROOT, blocks_of
 from tests.local.items.served import item
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/run/many-items.md"
 OLD = [

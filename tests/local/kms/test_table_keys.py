@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.support.keyed_tables import (
     INACCESSIBLE,
     ITEM,
@@ -20,6 +19,7 @@ from tests.support.keyed_tables import (
     settled,
     under,
 )
+from tests.support.waiting import wait_until
 
 INVALID = "ValidationException"
 DISABLED = (

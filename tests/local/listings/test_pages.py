@@ -14,9 +14,9 @@ from botocore import xform_name
 from router.operations.handlers import HANDLERS
 from router.services.iam import absent_features
 from router.services.table import CLOUDWATCH, CONSOLE, SERVICES, STREAMS, service_of
-from tests.cluster.harness import wait_until
 from tests.local.listings.scenes import SCALING, SCENES
 from tests.support.triggers import refusal
+from tests.support.waiting import wait_until
 
 START = re.compile(r"(next|pagination|continuation)token|marker|exclusivestart\w+", re.IGNORECASE)
 NEXT = re.compile(r"nexttoken|(next)?marker|lastevaluated\w+", re.IGNORECASE)

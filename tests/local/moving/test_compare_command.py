@@ -13,8 +13,9 @@ from cli.client import endpoints
 from cli.copying.comparing.repairing import MARK
 from cli.main import main
 from quorate.testing import Database, local
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

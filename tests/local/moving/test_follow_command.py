@@ -15,11 +15,12 @@ from cli.client.endpoints import Endpoint
 from cli.client.replicator_state import Phase, StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.cluster.harness import ROOT, http_get
 from tests.docs.examples import blocks_of
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 from tests.support import vectors
 from tests.support.keyed_tables import INACCESSIBLE, definition, settled, under
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/run/moving.md"
 REGIONS = ("us-east-1", "eu-west-1")

@@ -13,7 +13,7 @@ from cli.client.replicator_state import StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
 from tests.cluster.backups.test_moving import client_at
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.backups.test_copy_command import (
     DEFINITION,
     change,
@@ -24,6 +24,7 @@ from tests.local.backups.test_copy_command import (
 )
 from tests.support.children import DYING_WITH_PARENT
 from tests.support.servers.s3_servers import Moto, running
+from tests.support.waiting import wait_until
 
 TIMEOUT_S = 120
 VIEWS = {

@@ -14,7 +14,6 @@ from cli.client.writing import Writer
 from cli.copying.comparing.comparison import Comparison
 from cli.main import main
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.backups.operators import operated
 from tests.local.backups.test_copy_command import apply, write_export
@@ -22,6 +21,7 @@ from tests.local.database import on_loop
 from tests.local.moving.test_follow_command import REGIONS, Sides, stream
 from tests.local.moving.test_protections import SWITCH
 from tests.support import vectors
+from tests.support.waiting import wait_until
 
 BY_G = {
     "AttributeDefinitions": [{"AttributeName": "g", "AttributeType": "S"}],

@@ -15,7 +15,7 @@ from cli.client.endpoints import Refused
 from cli.client.pacing import Pace
 from cli.copying.following.replicator import Replicator
 from cli.main import main
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.backups.test_copy_command import (  # noqa: F401 - two are fixtures
     DEFINITION,
     apply,
@@ -27,6 +27,7 @@ from tests.local.backups.test_copy_command import (  # noqa: F401 - two are fixt
     server,
     write_export,
 )
+from tests.support.waiting import wait_until
 
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
 SWITCH = "switch", "--writers-stopped", "--watch=0", "--quiet-for=0", "--empty-pages=2", "--one-way"

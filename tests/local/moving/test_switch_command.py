@@ -8,9 +8,9 @@ import pytest
 
 from cli.main import main
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.cluster.moving.commands import PATIENCE_S, Command
 from tests.conformance.tables import create_request
+from tests.support.waiting import wait_until
 
 
 def test_a_switch_that_goes_wrong_in_each_way_and_is_run_again(tmp_path):

@@ -11,10 +11,10 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.main import main
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.advice.past import running_past
 from tests.support.enforcing import ROOT_KEY
+from tests.support.waiting import wait_until
 
 LIMIT, FULL = "LimitExceededException", "ItemCollectionSizeLimitExceededException"
 KEY = {"pk": {"S": "a"}}

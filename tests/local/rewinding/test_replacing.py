@@ -13,9 +13,9 @@ from datamodel.errors import ValidationError
 from datamodel.expressions import parse_condition
 from datamodel.expressions.digests import DIGEST_HEADER, DIGEST_TEXT, NEVER
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import wait_until
 from tests.support.enforcing import REGION, ROOT_KEY
 from tests.support.keyed_tables import KEY, definition
+from tests.support.waiting import wait_until
 
 ITEM = KEY | {"tags": {"SS": ["a", "b"]}, "map": {"M": {"x": {"N": "1"}, "y": {"NULL": True}}}}
 OLD = KEY | {"was": {"S": "before"}}

@@ -1,6 +1,5 @@
 """Shard ids have their time and ascend, which consumers count on."""
 
-import asyncio
 from unittest import mock
 
 import pytest
@@ -12,6 +11,7 @@ from router.streams.stream_access import shards_of
 from storagenode.replicas.replica import Replica
 from tests.local.database import HERE, STREAM, THERE, Refused, on_loop
 from tests.local.streams.table import HOUR_S, keys_in, streamed_table
+from tests.support.waiting import until
 
 
 def time_ms(shard_id):
@@ -178,9 +178,7 @@ async def test_a_stream_lists_no_shard_until_it_has_begun_in_all_partitions():
             services = database.router(HERE).services
             assert await services.catalog.wait_for(lambda view: len(view.streams) == 2, 60)
             (row,) = (it for it in services.catalog.view.streams.values() if it.label in table.arn)
-            async with asyncio.timeout(60):
-                while not await shards_of(row, services, services.now() + 10):  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
+            await until(lambda: shards_of(row, services, services.now() + 10))
             assert await table.shards() == {}
         configure(*held[-1])
         assert await services.catalog.wait_for(lambda view: not view.jobs, 60)

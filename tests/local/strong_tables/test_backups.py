@@ -10,12 +10,12 @@ from catalog.backups.recovery import has_begun
 from catalog.backups.rows import ArchiveRow
 from quorate.testing import local
 from router.operations.backups import backup_access
-from tests.cluster.harness import wait_until
 from tests.local.backups.bucket_jobs import recoverable
 from tests.local.database import Refused, on_loop
 from tests.local.strong_tables import in_process
 from tests.local.strong_tables.in_process import three_regions
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
+from tests.support.waiting import wait_until
 
 WAITER = {"Delay": 0.02, "MaxAttempts": 3000}
 INDEX = {

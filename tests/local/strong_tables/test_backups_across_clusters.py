@@ -15,6 +15,7 @@ from tests.local.backups.bucket_jobs import lines_under, recoverable, start_expo
 from tests.local.database import Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import HERE, THERE, THIRD, strong_request
+from tests.support.waiting import until
 
 LEAVE = {"ReplicaUpdates": [{"Delete": {"RegionName": region}} for region in (THERE, THIRD)]}
 LATEST = {"SourceTableName": "items", "UseLatestRestorableTime": True}
@@ -28,13 +29,6 @@ def take_store(monkeypatch, kind):
         return real(name, flags, replace(platform, archive_store=None))
 
     monkeypatch.setattr(instance, kind, without_store)
-
-
-async def until(ask):
-    async with asyncio.timeout(30):
-        while not (answer := await ask()):  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-    return answer
 
 
 async def switch_recovery(db, *, is_on):

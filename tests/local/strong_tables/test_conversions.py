@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS, THERE, make_strong
+from tests.support.waiting import wait_until
 
 TABLE = "notes"
 ITEMS = 300

@@ -6,13 +6,13 @@ import boto3
 import pytest
 
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.database import on_loop
 from tests.local.strong_tables import in_process
 from tests.support import vectors
 from tests.support.dax import create_cluster, dax_client, first_of_free_ports
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
+from tests.support.waiting import wait_until
 
 THINGS = {"TableName": "things"}
 

@@ -12,10 +12,10 @@ from proto import dynamodb_pb2
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import Client
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.local.triggers.test_destinations import broker, messages  # noqa: F401
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 from tests.support.triggers import BOTH_IMAGES, create_table, http_function, keys_of, put, refusal
+from tests.support.waiting import wait_until
 
 TABLE = {"TableName": "orders"}
 TWO_PARTITIONS = [{"Key": "quorate:partitions", "Value": "2"}]

@@ -6,8 +6,8 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.cluster.harness import wait_until
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS, THERE, THIRD, make_strong
+from tests.support.waiting import wait_until
 
 TABLE = {"TableName": "things"}
 KEY = {"pk": {"S": "a"}, "sk": {"S": "a"}}

@@ -5,7 +5,6 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from contextlib import closing
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import boto3
 import pytest
 
 from quorate.testing import Database, ServerError, local
+from tests.support.waiting import wait_until
 
 WITHOUT_BOTO3 = """
 import gc, subprocess, sys
@@ -45,8 +45,7 @@ def test_without_boto3_and_when_the_parent_is_killed(tmp_path):
         child = parent.stdout.readline().strip()
         assert "local" in _argv(child)
         parent.kill()
-    while _argv(child):  # pytest's timeout is the limit
-        time.sleep(0.02)
+    wait_until(lambda: not _argv(child))
     assert not (tmp_path / "data").exists()
 
 

@@ -22,8 +22,8 @@ from runtime.tracing import exporter as exporting
 from runtime.tracing.destination import Destination, destination_of
 from runtime.tracing.otlp import CLIENT, SERVER, encode_request
 from runtime.tracing.spans import Parent, Tracer, read_traceparent
-from tests.cluster.harness import wait_until
 from tests.local.traces.collector import CLIENT_SPAN, collecting, decode, trace_id, traceparent
+from tests.support.waiting import wait_until
 
 BASE, OF_TRACES = "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
 URL = "http://127.0.0.1:4318"

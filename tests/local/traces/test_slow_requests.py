@@ -13,10 +13,11 @@ from cli.main import main
 from datamodel.api.operations import BY_NAME, Access
 from runtime.inspection.slow_requests import Question
 from tests.local.backups.operators import operated
-from tests.local.console.calls import allow, call, create_table, eventually
+from tests.local.console.calls import allow, call, create_table
 from tests.local.database import HERE, INDEX, STREAM, Refused, on_loop, started
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
 from tests.support.keyed_tables import INACCESSIBLE, create, settled, under
+from tests.support.waiting import wait_until
 
 MARK = "MARKED"
 KEY = {"pk": {"S": MARK}}
@@ -218,8 +219,8 @@ def test_reading_needs_its_permission_and_is_audited(server):
         events = call(server.http, "AuditTrail", {"contains": f"user/{user}"})["events"]
         return next((each for each in events if each["eventName"] == "SlowRequests"), None)
 
-    assert eventually(lambda: event_of("stranger"))["errorCode"] == "AccessDenied"
-    event = eventually(lambda: event_of("noted"))
+    assert wait_until(lambda: event_of("stranger"), every_s=0.3)["errorCode"] == "AccessDenied"
+    event = wait_until(lambda: event_of("noted"), every_s=0.3)
     assert (event["readOnly"], event["requestParameters"]) == (True, {"minDurationMs": 77})
 
 

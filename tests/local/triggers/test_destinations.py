@@ -7,9 +7,9 @@ from decimal import Decimal
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.support.servers.s3_servers import Moto, running
 from tests.support.triggers import create_table, put, refusal
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("moto_server")
 

@@ -10,9 +10,10 @@ import pytest
 from admin.triggers.sandbox.memory import Entry, members_of
 from cli.launching.function_runner import _own_folder
 from runtime import system
-from tests.cluster.harness import ROOT, is_alive, wait_until
+from tests.cluster.harness import ROOT, is_alive
 from tests.support.function_runner import running_runner
 from tests.support.triggers import connect, invoke, put, refusal, zip_function
+from tests.support.waiting import wait_until
 
 EVALUATES = "import os, subprocess, sys, time\ndef handler(event, context):\n    return eval(event)"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIB+/0=\n-----END CERTIFICATE-----\n"

@@ -11,7 +11,6 @@ import pytest
 from admin.triggers.context import TriggerError
 from admin.triggers.targets import kafka
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.local.database import on_loop
 from tests.local.triggers.test_kafka import attempts_until, broker, configure, fenced
 from tests.support.servers.kafka_broker import (
@@ -23,6 +22,7 @@ from tests.support.servers.kafka_broker import (
     PRODUCE,
 )
 from tests.support.triggers import create_table, put
+from tests.support.waiting import wait_until
 
 __all__ = ["broker", "configure"]
 

@@ -6,8 +6,9 @@ from base64 import b64decode
 import pytest
 
 from quorate.testing import local
-from tests.cluster.harness import is_alive, wait_until
+from tests.cluster.harness import is_alive
 from tests.support.triggers import invoke, refusal, zip_function, zipped
+from tests.support.waiting import wait_until
 
 EVALUATES = "import os, subprocess, time\ndef handler(event, context):\n    return eval(event)"
 

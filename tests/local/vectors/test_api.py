@@ -7,7 +7,6 @@ import pytest
 from datamodel.api.shapes import decode_request
 from datamodel.errors import SerializationError, ValidationError
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.support.triggers import refusal
 from tests.support.vectors import (
     addition,
@@ -20,6 +19,7 @@ from tests.support.vectors import (
     search,
     table,
 )
+from tests.support.waiting import wait_until
 
 SHOP = index(function="COSINE", shop="HASH", kind="INLINE_FILTER")
 PROVISIONED = {

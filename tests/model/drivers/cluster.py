@@ -12,7 +12,6 @@ from proto.admin_pb2 import ClusterStatusRequest, SplitPartitionsRequest
 from proto.admin_pb2_grpc import AdminServiceStub
 from proto.control_pb2 import TransferLeadershipRequest
 from proto.control_pb2_grpc import StorageControlStub
-from tests.cluster.harness import wait_until
 from tests.model.checking.session import INDEX_WAIT_MS, Answer, Cluster, Malfunction
 from tests.model.drivers.clients import GrpcClient, HttpClient
 from tests.model.drivers.dax import DaxClient
@@ -21,6 +20,7 @@ from tests.model.reference.steps import DAX, GRPC, HTTP, SPLIT, Disturbance
 from tests.model.reference.tables import Table
 from tests.support import serving
 from tests.support.dax import CLUSTER, first_of_free_ports
+from tests.support.waiting import wait_until
 
 WAIT_S = 60
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 from cli.client.replicator_state import StateTable
 from cli.copying.following.options import Options
 from cli.copying.following.replicator import Replicator
-from tests.cluster.harness import wait_until
 from tests.support.awkward_source.clock import Clock
 from tests.support.awkward_source.quirks import FRIENDLY
 from tests.support.awkward_source.service import AwkwardSource
+from tests.support.waiting import wait_until
 
 NAME = "orders"
 SPEED = 50

@@ -8,8 +8,9 @@ from contextlib import closing, contextmanager
 import boto3
 
 from runtime.process.key_files import KeyPair
-from tests.cluster.harness import http_get, wait_until
+from tests.cluster.harness import http_get
 from tests.support.servers.s3_servers import HOST, Moto, Server
+from tests.support.waiting import wait_until
 
 
 @contextmanager

@@ -18,10 +18,10 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.harness import wait_until
 from tests.support.children import DYING_WITH_PARENT
 from tests.support.ports import free_ports
 from tests.support.tools import find_tool
+from tests.support.waiting import wait_until
 
 HOST = "127.0.0.1"
 

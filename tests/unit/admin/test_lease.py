@@ -5,6 +5,7 @@ import asyncio
 from admin.control.lease import Lease
 from catalog.rows import ADMIN_LEASE, setting_key
 from runtime.cluster.catalog import CatalogClient
+from tests.support.waiting import until
 from tests.unit.admin.access.world import in_virtual_time
 from tests.unit.catalog_fakes import FakeCluster
 
@@ -38,11 +39,6 @@ def run(scenario):
             await scenario(FakeCluster())
 
     in_virtual_time(wrapped())
-
-
-async def until(holds):
-    while not holds():  # noqa: ASYNC110  # a property that depends on the clock has no event
-        await asyncio.sleep(0.005)
 
 
 def test_one_of_two_acts_and_the_other_takes_over():

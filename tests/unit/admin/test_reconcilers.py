@@ -13,6 +13,7 @@ from admin.control.schedule import IDLE_S, Schedule
 from catalog.rows import REGIONS_AT_START
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from tests.support.modelled_cluster import run as in_virtual_time
+from tests.support.waiting import until
 from tests.unit.admin.harness import run
 
 FAILED = "quorate_admin_passes_failed_total"
@@ -27,7 +28,6 @@ class Watched(Reconciler):
         self.outcomes = list(outcomes)
         self.schedule = Schedule(interval_s, retry_s=retry_s, settle_s=0.0)
         self.asked = []
-        self.changed = asyncio.Event()
 
     async def reconcile(self):
         self._note("pass")
@@ -39,13 +39,9 @@ class Watched(Reconciler):
 
     def _note(self, what):
         self.asked.append(what)
-        self.changed.set()
 
     async def until(self, count):
-        async with asyncio.timeout(10):
-            while len(self.asked) < count:
-                self.changed.clear()
-                await self.changed.wait()
+        await until(lambda: len(self.asked) >= count)
 
 
 class Loop:

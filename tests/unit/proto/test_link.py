@@ -15,6 +15,7 @@ from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.link import LinkDialer, serve_links
 from proto.wire.messages import PUT, Action, Discover, Get, Hello, Refused, Value, Values, Write
 from tests.support.stalls import without_stalls
+from tests.support.waiting import until
 
 
 def hello(name: str, cluster: str = "c") -> Hello:
@@ -24,28 +25,18 @@ def hello(name: str, cluster: str = "c") -> Hello:
 class Recorder:
     def __init__(self):
         self.up, self.down, self.frames, self.parts = [], [], [], 0
-        self.changed = asyncio.Event()
 
     def on_up(self, link):
         self.up.append(link)
-        self.changed.set()
 
     def on_messages(self, link, messages):
         self.frames.append(messages)
-        self.changed.set()
 
     def on_part(self, link):
         self.parts += 1
 
     def on_down(self, link):
         self.down.append(link)
-        self.changed.set()
-
-    async def until(self, condition):
-        async with asyncio.timeout(5):
-            while not condition():
-                self.changed.clear()
-                await self.changed.wait()
 
 
 class Echo(Recorder):
@@ -74,16 +65,16 @@ def test_one_turn_is_one_frame_and_order_holds():
         server, address = await start(echo)
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
-        await client.until(lambda: client.up)
+        await until(lambda: client.up)
         link = client.up[0]
         assert (link.peer.name, link.is_up, link.is_congested) == ("server", True, False)
         for n in range(5):
             link.send(Get(n, 0, b"k", True))
-        await client.until(lambda: client.frames)
+        await until(lambda: client.frames)
         assert len(echo.frames) == 1
         assert [m.id for m in client.frames[0]] == [0, 1, 2, 3, 4]
         dialer.stop()
-        await client.until(lambda: client.down)
+        await until(lambda: client.down)
         server.close()
 
     run(scenario())
@@ -120,8 +111,8 @@ def test_a_large_message_is_noticed_before_it_is_whole_and_what_waits_is_known()
         server, address = await start(echo)
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
-        await client.until(lambda: client.up)
-        await echo.until(lambda: echo.up)
+        await until(lambda: client.up)
+        await until(lambda: echo.up)
         link = echo.up[0]
         sizes = []
         for number in range(4):
@@ -131,7 +122,7 @@ def test_a_large_message_is_noticed_before_it_is_whole_and_what_waits_is_known()
         assert sizes == sorted(sizes)
         assert 8 << 20 < sizes[-1] <= 33 << 20
         link.send(Value(4, b"last"))
-        await client.until(lambda: len(client.frames) == 5)
+        await until(lambda: len(client.frames) == 5)
         assert [m.id for frame in client.frames for m in frame] == [0, 1, 2, 3, 4]
         assert client.parts > 4
         assert link.unsent_bytes == 0
@@ -149,15 +140,15 @@ def test_a_failing_handler_closes_its_link_only_and_the_dialer_comes_back():
         dialers = [LinkDialer(address, lambda: hello("client"), r, loop) for r in (bad, good)]
         for dialer in dialers:
             dialer.start()
-        await bad.until(lambda: bad.up)
-        await good.until(lambda: good.up)
+        await until(lambda: bad.up)
+        await until(lambda: good.up)
         bad.up[0].send(Discover(666))
-        await bad.until(lambda: bad.down and len(bad.up) == 2)
+        await until(lambda: bad.down and len(bad.up) == 2)
         good.up[0].send(Discover(1))
-        await good.until(lambda: good.frames)
+        await until(lambda: good.frames)
         assert not good.down
         bad.up[1].send(Discover(2))
-        await bad.until(lambda: bad.frames)
+        await until(lambda: bad.frames)
         for dialer in dialers:
             dialer.stop()
         server.close()
@@ -173,8 +164,8 @@ def test_a_connection_is_given_up_soon_when_nothing_is_acknowledged():
         server, address = await start(echo)
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
-        await client.until(lambda: client.up)
-        await echo.until(lambda: echo.up)
+        await until(lambda: client.up)
+        await until(lambda: echo.up)
         for one in (echo, client):
             connection = one.up[0]._transport.get_extra_info("socket")
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 3000
@@ -202,7 +193,7 @@ def test_a_connection_that_does_not_come_about_is_tried_again_soon(monkeypatch):
         monkeypatch.setattr(loop, "create_connection", lossy)
         dialer = LinkDialer(address, lambda: hello("client"), client, loop)
         dialer.start()
-        await client.until(lambda: client.up)
+        await until(lambda: client.up)
         assert len(attempts) == 3
         dialer.stop()
         server.close()
@@ -218,11 +209,11 @@ def test_a_dialer_that_is_hurried_ends_its_pause(monkeypatch):
         server, address = await start(Echo())
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
-        await client.until(lambda: client.up)
+        await until(lambda: client.up)
         dialer.link.close("for the test")
-        await client.until(lambda: dialer.link is None)
+        await until(lambda: dialer.link is None)
         dialer.hurry()
-        await client.until(lambda: dialer.link is not None)
+        await until(lambda: dialer.link is not None)
         dialer.stop()
         server.close()
 
@@ -243,7 +234,7 @@ def test_a_peer_that_dies_before_its_hello_is_dialled_again_soon(monkeypatch):
         address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
         dialer = LinkDialer(address, lambda: hello("client"), client, loop)
         dialer.start()
-        await client.until(lambda: client.up)
+        await until(lambda: client.up)
         dialer.stop()
         server.close()
 
@@ -310,7 +301,7 @@ def test_a_dial_that_times_out_just_as_it_succeeds_leaves_no_dead_link(monkeypat
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
         try:
-            await client.until(lambda: len(accepted) == 2 and dialer.link is not None)
+            await until(lambda: len(accepted) == 2 and dialer.link is not None)
             assert len(client.up) == 2
             assert client.down == client.up[:1]
         finally:
@@ -333,20 +324,20 @@ def test_a_message_that_no_frame_takes_fails_its_request_alone(size, is_answer, 
         server, address = await start(echo)
         dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
         dialer.start()
-        await client.until(lambda: client.up)
-        await echo.until(lambda: echo.up)
+        await until(lambda: client.up)
+        await until(lambda: echo.up)
         if is_answer:
             echo.up[0].send(Values(1, [bytes(size)]))
         else:
             client.up[0].send(Write(1, 7, b"id", [Action(PUT, b"key", bytes(size), 1)], 1000))
         client.up[0].send(Write(2, 7, b"other", [], 1000))
-        await client.until(lambda: sum(map(len, client.frames)) == 2)
+        await until(lambda: sum(map(len, client.frames)) == 2)
         refused = {each.id: type(each) is Refused for frame in client.frames for each in frame}
         assert refused == {1: size > 1000, 2: False}
         assert not client.down
         dialer.stop()
         server.close()
-        await echo.until(lambda: echo.down)
+        await until(lambda: echo.down)
 
     run(scenario())
 

@@ -15,6 +15,7 @@ from raft.files import FileLogStorage
 from raft.group import LogIndex, ReplicaId, Term
 from runtime import system
 from tests.damage.node_log import CONFIGURATION, OpenLog
+from tests.support.waiting import until
 
 SEGMENT_BYTES = 4096
 
@@ -42,9 +43,7 @@ def test_a_receipt_is_written_behind_synced_data_and_synced_at_rest(tmp_path, mo
         storage.roll(1)
         await append(storage, b"one", b"!")
         assert path.read_bytes().rstrip(b"\0") == b"one!"  # before anybody heard of it
-        async with asyncio.timeout(10):
-            while len(synced) < 2:  # noqa: ASYNC110 - the thread's doing
-                await asyncio.sleep(0.005)
+        await until(lambda: len(synced) >= 2)
         await append(storage, b"two", b"?")
         storage.close()
 
@@ -257,9 +256,7 @@ def test_batches_are_written_on_the_loop_while_syncs_are_quick(tmp_path, monkeyp
         await done.wait()
         assert order == ["frames", "durable"]
         # The last receipt is synced at rest, by the thread.
-        async with asyncio.timeout(10):
-            while synced_where[-1]:  # noqa: ASYNC110 - the thread's doing
-                await asyncio.sleep(0.005)
+        await until(lambda: not synced_where[-1])
         # A new segment is the thread's to make, and so is the first batch in it.
         storage.roll(2)
         await append(storage, b"z", b"!")

@@ -19,6 +19,7 @@ from raft.group import (
 from raft.host import MultiRaftHost
 from raft.node_log import Corruption
 from tests.support.stalls import without_stalls
+from tests.support.waiting import until
 
 NODES = [NodeId("a"), NodeId("b"), NodeId("c")]
 SETTINGS = Settings(heartbeat_s=0.05, election_min_s=0.2, election_max_s=0.4)
@@ -129,12 +130,6 @@ class Node:
     def stop(self):
         self.host.stop()
         self.storage.close()
-
-
-async def until(condition):
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 - the condition is another loop callback's doing
-            await asyncio.sleep(0.005)
 
 
 async def propose(nodes, payload):

@@ -11,18 +11,13 @@ from runtime.bulkheads import resolver, threads
 from runtime.bulkheads.threads import Threads
 from runtime.objects import directory
 from runtime.objects.store import StoreUnavailable
+from tests.support.waiting import until
 
 
 @pytest.fixture
 def released():
     yield (event := threading.Event())
     event.set()
-
-
-async def until(condition):
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 def test_calls_end_at_their_deadline_and_those_that_had_no_thread_never_begin(released):

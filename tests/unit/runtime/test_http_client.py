@@ -20,6 +20,7 @@ from runtime.http.client import (
 from runtime.http.pool import PooledHttpClient
 from tests.local.database import on_loop
 from tests.simulation.clusters.fake_http import HANG_UP, NEVER, FakeHttpClient, FakeServer, Step
+from tests.support.waiting import until
 
 LIMIT = 1000
 EMPTY = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"
@@ -28,12 +29,6 @@ EMPTY = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"
 def request(url, **changes):
     usual = {"method": "POST", "timeout_s": 60, "answer_bytes_max": LIMIT}
     return HttpRequest(url=url, **usual | changes)
-
-
-async def until(holds):
-    async with asyncio.timeout(60):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0)
 
 
 class SocketServer(FakeServer):

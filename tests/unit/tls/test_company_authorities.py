@@ -26,10 +26,11 @@ from runtime.process.tls.ports import EndpointTls
 from runtime.settings.oidc_issuers import KeySource
 from runtime.tracing import exporter
 from runtime.tracing.destination import Destination
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.local.alarms.test_sending import send
 from tests.local.traces.test_export import Sender
 from tests.support.authorities import certify, write_folder
+from tests.support.waiting import wait_until
 from tests.unit.tls.test_cluster import Code, ask, channel_showing, link_works, serving, showing
 
 COMPANY = certify(None, "company")

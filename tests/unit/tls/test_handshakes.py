@@ -12,8 +12,8 @@ from runtime.process.tls.handshakes import HandshakeQueue
 from runtime.process.tls.ports import EndpointTls
 from runtime.process.tls.transport import TlsTransport
 from tests.local.database import on_loop
+from tests.support.waiting import until
 from tests.unit.router.transports.http_harness import request, run
-from tests.unit.router.transports.test_body_room import until
 from tests.unit.router.transports.test_crowds import connect_unnoticed
 from tests.unit.tls.test_https import connect
 

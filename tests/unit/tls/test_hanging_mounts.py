@@ -14,7 +14,7 @@ from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.objects.s3_service import KeyFile
 from runtime.process.master_key_source import MasterKeyFile
 from runtime.process.tls.folder import CertificateFolder
-from tests.cluster.harness import wait_until
+from tests.support.waiting import wait_until
 
 RESCUE_S = 10.0
 

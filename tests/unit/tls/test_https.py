@@ -11,8 +11,9 @@ import pytest
 from router.transports import http_server
 from router.transports.proxies import Proxies
 from runtime.process.tls.ports import EndpointTls
+from tests.support.waiting import until
 from tests.unit.router.transports.http_harness import Client, request, run
-from tests.unit.router.transports.test_body_room import until, with_room
+from tests.unit.router.transports.test_body_room import with_room
 
 
 async def connect(world, certs, version=ssl.TLSVersion.TLSv1_3):

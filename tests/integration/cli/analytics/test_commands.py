@@ -19,7 +19,7 @@ import pytest
 
 from cli import main as cli
 from cli.analytics import spool
-from tests.cluster.harness import ROOT, wait_until
+from tests.cluster.harness import ROOT
 from tests.integration.cli.analytics.exports import item, write_export
 from tests.integration.cli.analytics.parquet import (
     exact_json,
@@ -36,6 +36,7 @@ from tests.support.spreadsheets import (
     NUMBERS,
     opened_and_saved,
 )
+from tests.support.waiting import wait_until
 
 SEEDS = range(int(os.environ.get("PARQUET_SEEDS", "6")))
 

@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -23,6 +22,7 @@ from cli.up.process_log import describe_exit
 from cli.up.supervisor import answers_ok, restart_delay
 from runtime.bulkheads.log_queue import LogQueue
 from tests.cluster.harness import is_alive
+from tests.support.waiting import wait_until
 
 # Serves 200 on the ports of its flags; writes its name to the file STARTED names; exits on SIGTERM.
 STAND_IN = """
@@ -71,16 +71,6 @@ print(name, "speaks", file=sys.stderr, flush=True)
 while True:
     time.sleep(0.02)  # (`pause` can miss a signal that comes just before it)
 """
-
-
-def _wait(condition, timeout_s=20.0):
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline:
-        value = condition()
-        if value:
-            return value
-        time.sleep(0.02)
-    raise AssertionError("not in time")
 
 
 class Up:
@@ -180,7 +170,7 @@ def test_the_dead_are_restarted_and_the_file_says_so(up):
     one = up()
     old = one.ready().processes[0]
     os.kill(old.pid, signal.SIGKILL)
-    _wait(lambda: one.entry(old.name).pid != old.pid)
+    wait_until(lambda: one.entry(old.name).pid != old.pid)
     new = one.entry(old.name)
     assert new.state == RUNNING
     assert is_alive(new.pid)
@@ -196,10 +186,10 @@ def test_the_dead_are_restarted_also_while_the_file_cannot_be_written(up):
     in_the_way.mkdir()  # as a full disk
     for times in (2, 3):
         os.kill(pid, signal.SIGKILL)
-        _wait(lambda times=times: one.started.read_text().split().count(name) == times)
-        (pid,) = _wait(lambda: _children(one.process.pid, name))
+        wait_until(lambda times=times: one.started.read_text().split().count(name) == times)
+        (pid,) = wait_until(lambda: _children(one.process.pid, name))
     in_the_way.rmdir()
-    _wait(lambda: (one.entry(name).pid, one.entry(name).state) == (pid, RUNNING))
+    wait_until(lambda: (one.entry(name).pid, one.entry(name).state) == (pid, RUNNING))
     assert "cannot be written" in one.end()
 
 
@@ -216,14 +206,14 @@ def test_no_restart_leaves_the_dead_dead(up):
     one = up("--no-restart")
     old = one.ready().processes[0]
     os.kill(old.pid, signal.SIGKILL)
-    _wait(lambda: one.entry(old.name).state == DEAD)
+    wait_until(lambda: one.entry(old.name).state == DEAD)
     entry = one.entry(old.name)
     # What the file says is enough to start it again by hand.
     again = subprocess.Popen(
         entry.argv, env={**os.environ, **entry.env, "STARTED": os.devnull}, cwd=entry.cwd
     )
     try:
-        _wait(lambda: asyncio.run(answers_ok(entry.metrics)))
+        wait_until(lambda: asyncio.run(answers_ok(entry.metrics)))
     finally:
         again.kill()
         again.wait()
@@ -235,7 +225,7 @@ def test_processes_die_with_a_killed_supervisor(up):
     one = up()
     pids = [p.pid for p in one.ready().processes]
     one.process.kill()
-    _wait(lambda: not any(is_alive(pid) for pid in pids))
+    wait_until(lambda: not any(is_alive(pid) for pid in pids))
 
 
 def test_a_paused_and_a_stubborn_process_are_ended_too(up):
@@ -292,9 +282,9 @@ def test_a_cluster_that_serves_waits_for_the_person(up, tmp_path):
     reason = tmp_path / f"{old.name}.hopeless"
     reason.touch()
     os.kill(old.pid, signal.SIGKILL)
-    _wait(lambda: one.started.read_text().split().count(old.name) >= 3)
+    wait_until(lambda: one.started.read_text().split().count(old.name) >= 3)
     reason.unlink()
-    _wait(lambda: asyncio.run(answers_ok(old.metrics)))
+    wait_until(lambda: asyncio.run(answers_ok(old.metrics)))
     assert "the data is too new" in one.end()
     assert one.process.returncode == 0
 
@@ -367,10 +357,10 @@ def test_a_person_sees_a_line_for_each_step_and_the_rest_is_in_a_file(up, termin
     read, write = terminal
     one = up(terminal=write, NO_COLOR="1")
     os.close(write)
-    _wait((one.data_dir / "cluster.json").exists)
+    wait_until((one.data_dir / "cluster.json").exists)
     old = one.entry("router-0")
     os.kill(old.pid, signal.SIGKILL)
-    _wait(lambda: one.entry("router-0").pid != old.pid)
+    wait_until(lambda: one.entry("router-0").pid != old.pid)
     cluster = read_cluster_file(one.data_dir)
     one.process.send_signal(signal.SIGINT)
     assert one.process.wait(20) == 0
@@ -405,7 +395,7 @@ def test_verbose_shows_the_logs_on_the_terminal(up, terminal):
     read, write = terminal
     one = up("--verbose", terminal=write, NO_COLOR="1")
     os.close(write)
-    _wait((one.data_dir / "cluster.json").exists)
+    wait_until((one.data_dir / "cluster.json").exists)
     one.process.send_signal(signal.SIGTERM)
     assert one.process.wait(20) == 0
     seen = _read_all(read)
@@ -426,7 +416,7 @@ def test_json_logs_have_no_prefix(up):
     one = up("--log-format", "json")
     old = one.ready().processes[0]
     os.kill(old.pid, signal.SIGKILL)
-    _wait(lambda: one.entry(old.name).pid != old.pid)
+    wait_until(lambda: one.entry(old.name).pid != old.pid)
     lines = one.end().splitlines()
     assert "storage-az1-0 speaks" in lines
     # The one started in its place may die too: the end can come before it listens to signals.
@@ -484,7 +474,7 @@ def test_a_reader_that_does_not_read_stops_nobody(monkeypatch):
     for n in range(50):
         output.write_line(str(n))
     release.set()
-    _wait(lambda: stream.getvalue().endswith("\n49\n"))
+    wait_until(lambda: stream.getvalue().endswith("\n49\n"))
     output.close()
     lines = stream.getvalue().splitlines()
     dropped = sum(int(line.split()[1]) for line in lines if "log lines dropped" in line)
@@ -508,7 +498,7 @@ def test_a_flush_waits_for_its_lines_but_only_once_for_a_reader_that_is_stuck(mo
         assert stream.getvalue() == ""
     is_reading.set()
     output.write_line("second")
-    _wait(lambda: "second" in stream.getvalue())
+    wait_until(lambda: "second" in stream.getvalue())
     for _ in range(1000):
         output.write_line("last")
     output.close()

@@ -14,8 +14,8 @@ from cli.copying.following.replicator import Replicator
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
 from cli.copying.switching.running import switch
-from tests.cluster.harness import wait_until
 from tests.support.awkward_source import AwkwardSource, Clock, Quirks
+from tests.support.waiting import wait_until
 
 SPEED = 50
 PATIENCE_S = 60.0

@@ -12,9 +12,9 @@ from cli.copying.comparing.comparison import Comparison, Options
 from cli.copying.following.replicator import Replicator
 from cli.copying.switching import stray_writes
 from cli.copying.switching.stray_writes import StrayWrites
-from tests.cluster.harness import wait_until
 from tests.integration.moving.switching.stage import PATIENCE_S, QUIRKS, REPLICATOR, SPEED, Stage
 from tests.support.awkward_source import FRIENDLY
+from tests.support.waiting import wait_until
 
 NAMES = "orders", "orders"
 STRAY = {"pk": {"S": "stray"}}

@@ -9,9 +9,9 @@ from cli.client.replicator_state import StateTable
 from cli.copying.comparing.comparison import Comparison
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from datamodel.errors import InternalServerError, ValidationError
-from tests.cluster.harness import wait_until
 from tests.integration.moving.switching.stage import PATIENCE_S, Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
+from tests.support.waiting import wait_until
 
 STRAY = {"pk": {"S": "stray"}}
 

@@ -7,10 +7,10 @@ from http.client import HTTPConnection
 import pytest
 
 from quorate.client import Credentials
-from tests.cluster.harness import wait_until
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
 from tests.support.sessions import IAM, allow, assume, failure, new_role, trust
 from tests.support.triggers import publish_layer
+from tests.support.waiting import wait_until
 
 PRIVATE = "a-private-value"
 KEY = {"Id": {"S": "k1"}}

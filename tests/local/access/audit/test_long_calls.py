@@ -10,12 +10,12 @@ import pytest
 from proto import dynamodb_pb2 as db
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import Credentials, bearer_token
-from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.access.audit.test_events import Audited
 from tests.local.database import STREAM
 from tests.local.grpc_api.test_tokens import ALLOW_ALL, pipeline, refusal
 from tests.support.enforcing import running_with_root_key
+from tests.support.waiting import wait_until
 
 SHORT_LIFE_S = 5
 EXPIRED, REVOKED = "InvalidSignatureException", "UnrecognizedClientException"

@@ -7,12 +7,12 @@ import boto3
 import pytest
 
 from quorate.testing import local
-from tests.cluster.harness import wait_until
 from tests.local.encryption.locked_tables.ways_in import TABLE, WAYS_IN, World
 from tests.support import vectors
 from tests.support.keyed_tables import INACCESSIBLE, ITEM, keep_history, settled, under
 from tests.support.ports import free_ports
 from tests.support.triggers import http_function
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

@@ -19,12 +19,12 @@ from quorate.client import Client
 from quorate.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.errors import ValidationException
 from services.dax.wire.cbor import encode
-from tests.cluster.harness import wait_until
 from tests.local.console import calls as console
 from tests.support import vectors
 from tests.support.dax import BareClient, DaxRefusal, create_cluster
 from tests.support.keyed_tables import ITEM, KEY, STREAM, back_up, create, under
 from tests.support.triggers import refusal
+from tests.support.waiting import wait_until
 
 TABLE = {"TableName": "items"}
 TABLE_ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/items"

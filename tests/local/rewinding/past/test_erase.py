@@ -10,9 +10,9 @@ import pytest
 from cli.rewinding import running as rewinding
 from cli.rewinding.history import running as history
 from datamodel.items.erased_keys import KEYS_MAX
-from tests.cluster.harness import wait_until
 from tests.local.permissions.harness import ACCOUNT, allow
 from tests.support.keyed_tables import settled
+from tests.support.waiting import wait_until
 
 
 def keys_in(served, table):

@@ -7,9 +7,9 @@ import pytest
 
 from cli.base.times import TypedTime
 from cli.rewinding.report import shown
-from tests.cluster.harness import wait_until
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document
 from tests.support.triggers import BOTH_IMAGES, connect, http_function, put, url_function
+from tests.support.waiting import wait_until
 
 DELETE_ALL = ("--all-items", "--parallel=1", "--yes")
 

@@ -7,10 +7,10 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.connecting.connection import NotAdmitted
-from tests.cluster.harness import wait_until
 from tests.local.console.calls import call
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document
 from tests.support.keyed_tables import under
+from tests.support.waiting import wait_until
 
 MINE, SECRET = {"S": "mine"}, {"S": "MARKED-KEY"}
 OPERATE = allow("quorate:*")

@@ -5,10 +5,10 @@ Each handler counts its calls for every key, and fails the first call for `b`.
 
 import pytest
 
-from tests.cluster.harness import wait_until
 from tests.local.triggers.runtimes.support import function_of, log_events, xray_daemon
 from tests.support.tools import INSTALLED
 from tests.support.triggers import connect, create_table, put
+from tests.support.waiting import wait_until
 
 PYTHON = """
 import boto3

@@ -29,6 +29,7 @@ from proto import control_pb2
 from proto.wire.messages import Write
 from runtime.cluster.catalog import remove
 from runtime.cluster.catalog_view import CatalogView
+from tests.support.waiting import until
 from tests.unit.admin.fakes import NODES, middle
 from tests.unit.admin.harness import LABEL, TABLE, index, is_settled, run
 
@@ -300,8 +301,7 @@ def test_a_partition_that_is_born_meanwhile_knows_the_rules_too(point, change):
 
         async def begin_split_if_possible():
             row = control.catalog.view.partitions(256).rows[0]
-            while not await leave_split(control.catalog, row, 7, reason="size"):  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+            await until(lambda: leave_split(control.catalog, row, 7, reason="size"))
 
         control.cluster.on_request = count
         control.nodes.on_call = count

@@ -1,6 +1,5 @@
 """Jobs on the members of a global table, whose other regions are fakes."""
 
-import asyncio
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from catalog.stored_rows import parse_row, row_item
 from catalog.tables.table_descriptions import StreamSetting
 from cli.up.local_regions import region_arguments
 from runtime.cluster.table_rules import table_rules
+from tests.support.waiting import until
 from tests.unit.admin import harness
 from tests.unit.admin.harness import LABEL, TABLE, Region, global_table, is_settled, run
 
@@ -63,8 +63,7 @@ async def waits(control, reason):
 async def polled(region):
     """Wait until a job has decided on what a region says now."""
     asked = len(region.told)
-    while len(region.told) < asked + 2:  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
+    await until(lambda: len(region.told) >= asked + 2)
 
 
 async def give_up(control, region):

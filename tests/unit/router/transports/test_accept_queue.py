@@ -12,8 +12,8 @@ from router.transports.accept_queue import (
     AcceptQueue,
 )
 from router.transports.shedding import ABANDONED_AFTER_S
+from tests.support.waiting import until
 from tests.unit.router.transports.http_harness import request, run
-from tests.unit.router.transports.test_body_room import until
 
 
 class Socket:

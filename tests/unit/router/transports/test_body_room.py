@@ -8,6 +8,7 @@ from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from router.admission.answer_budget import ByteBudget
 from router.transports import http_connection
 from runtime.time_bounds import DEADLINE_S, WAIT_S_MAX
+from tests.support.waiting import until
 from tests.unit.router.transports.http_harness import request, run
 
 SIZE = 1_000_000
@@ -25,15 +26,6 @@ def with_room(world, size):
     world.server._server_state.bodies = budget
     world.dispatcher.kept = []
     return budget
-
-
-async def until(holds):
-    """Wait for something that is under way."""
-    for _ in range(5000):
-        if holds():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError("it did not come about")
 
 
 def test_who_sends_much_waits_and_others_do_not():

@@ -10,8 +10,9 @@ import pytest
 
 from router.transports import listeners, shedding
 from runtime import system
+from tests.support.waiting import until
 from tests.unit.router.transports.http_harness import Client, request, run
-from tests.unit.router.transports.test_body_room import until, with_room
+from tests.unit.router.transports.test_body_room import with_room
 
 
 def connect_unnoticed(world):

@@ -25,7 +25,7 @@ from router.transports.grpc_calls.failures import (
     STATUS_BY_CODE,
 )
 from router.transports.grpc_server import SERVICE_NAME, serve_grpc
-from tests.unit.router.transports.test_body_room import until
+from tests.support.waiting import until
 
 REQUEST_ID = "R" * 52
 

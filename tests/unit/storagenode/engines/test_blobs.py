@@ -19,6 +19,7 @@ from storagenode.engines.engine import DATA, EngineDamage, Maintenance, WouldBlo
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.opening import open_engine
 from tests.support.blob_engine import EagerBlobEngine
+from tests.support.waiting import until
 
 ALL = (DATA, DATA + b"\xff")
 MB = 1 << 20
@@ -49,12 +50,6 @@ async def maintained(path: Path, monkeypatch, **options):
             task.cancel()
         await asyncio.wait(tasks)
         await asyncio.get_running_loop().shutdown_default_executor()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 def write_old_format(path: Path, pairs) -> None:

@@ -11,7 +11,8 @@ from storagenode.engines.blobs.engine import HEAVY_BYTES
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.engine import Maintenance
 from storagenode.engines.opening import open_engine
-from tests.unit.storagenode.engines.test_blobs import ALL, maintained, until
+from tests.support.waiting import until
+from tests.unit.storagenode.engines.test_blobs import ALL, maintained
 
 
 @pytest.mark.parametrize(

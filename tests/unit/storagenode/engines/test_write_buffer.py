@@ -16,7 +16,7 @@ from storagenode.engines.blobs.write_buffer import WriteBuffer
 from storagenode.engines.engine import DATA, EngineDamage, EngineFailure, Maintenance
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.opening import open_engine
-from tests.unit.storagenode.engines.test_blobs import until
+from tests.support.waiting import until
 
 ALL = (DATA, DATA + b"\xff")
 KB = 1 << 10
