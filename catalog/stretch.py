@@ -24,10 +24,10 @@ MEMBERS: Final = 3
 Phase: TypeAlias = Literal["ENTERING", "STRONG", "LEAVING", "ENDED"]
 """Where a strong table's items are.
 
-    ENTERING   in the home region, from where they are being copied to the stretch cluster
+    ENTERING   in the source region, from where they are being copied to the stretch cluster
     STRONG     in the stretch cluster
-    LEAVING    in the stretch cluster, from where they are being copied to the home region
-    ENDED      in the home region, or nowhere. Only a stretch row has this phase, until all members have noticed.
+    LEAVING    in the stretch cluster, from where they are being copied to the target region
+    ENDED      in the region `home`, or nowhere. Only a stretch row has this phase, until all members have noticed.
 """
 
 

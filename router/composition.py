@@ -83,7 +83,7 @@ class Options:
     index_wait_ms: int = set_by(settings.INDEX_WAIT)
     access: AccessOptions = field(default_factory=AccessOptions)
     key_services: KeyServiceOptions = field(default_factory=KeyServiceOptions)
-    trusted_home: str = set_by(TRUST_PLAIN_BACKUPS)
+    trusted_prefixes: str = set_by(TRUST_PLAIN_BACKUPS)
     dax: DaxOptions = field(default_factory=DaxOptions)
     auth_refresh_s: float = set_by(AUTH_REFRESH)
     oidc_issuers: str = set_by(OIDC_ISSUERS)
@@ -292,7 +292,7 @@ class Router:
         guarded = for_reader(given, platform.archive_place, view, new_sightings(platform))
         platform = replace(platform, archive_store=guarded)
         forgery_check = ForgeryCheck(
-            view, lambda: self.client.cluster_id, platform.now, options.trusted_home
+            view, lambda: self.client.cluster_id, platform.now, options.trusted_prefixes
         )
         return CatalogStoreKeys(view, self.secret_cipher, table_keys, platform, forgery_check).store
 

@@ -23,7 +23,7 @@ from router.metrics import RouterMetrics
 from router.request_context import RequestContext as RequestContext
 from router.routing.clusters import Cluster
 from router.routing.partition_map import PartitionMap
-from router.routing.token_homes import TokenHomes
+from router.routing.token_partitions import TokenPartitions
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.history.history import History
@@ -108,7 +108,7 @@ class Services:
         client: The client of the region's own cluster.
         catalog: The catalog of the region's own cluster.
         clients: For each cluster, the client through which requests on items go.
-        token_homes: For each cluster, its table of tokens.
+        token_partitions: For each cluster, its table of tokens.
         answers: The answer budget.
         writes: The budget for large writes.
     """
@@ -143,7 +143,7 @@ class Services:
     admission: Admission | None = None
     slow_s: float = inf
     note_slow: NoteSlow = lambda *_: None
-    token_homes: dict[Cluster, TokenHomes] = field(default_factory=dict)
+    token_partitions: dict[Cluster, TokenPartitions] = field(default_factory=dict)
     client: ClusterClient = field(init=False)
     catalog: CatalogClient = field(init=False)
     clients: dict[Cluster, ClusterClient] = field(init=False)
@@ -156,8 +156,10 @@ class Services:
 
         self.client, self.catalog = self.regional.client, self.regional.catalog
         self.clients = {each: each.client for each in (self.regional, self.stretch) if each}
-        if not self.token_homes:  # a copy shares them
-            self.token_homes = {each: TokenHomes(each, self.wall_clock) for each in self.clients}
+        if not self.token_partitions:  # a copy shares them
+            self.token_partitions = {
+                each: TokenPartitions(each, self.wall_clock) for each in self.clients
+            }
         self.answers = AnswerBudget(self.now, call_later, self.answer_bytes_max)
         self.writes = ByteBudget(self.now, call_later, WRITE_BYTES_MAX)
 

@@ -115,8 +115,8 @@ class BackupRow:
         at_us: The moment; 0 until that is chosen. Later writes are not in the backup.
         item_count: The table's approximate item count at that moment.
         size_bytes: Its approximate size, by DynamoDB's rule.
-        manifest: Key of its manifest, once it is AVAILABLE. In a copy of a cluster that lies in the original's
-            home.
+        manifest: Key of its manifest, once it is AVAILABLE. In a copy of a cluster that lies under the original's
+            store prefix.
         cluster_backup: Id of the cluster backup that it belongs to, and that alone deletes it; empty: none.
         failure: Why it is DELETED without ever having been AVAILABLE. The row then stays until `expires_ms`.
     """

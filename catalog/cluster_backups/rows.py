@@ -26,7 +26,7 @@ class ClusterBackupRow:
         backup_id: An id of the same form as that of a table's backup.
         name: Unique among the cluster's backups that are CREATING or AVAILABLE.
         created_ms: When it was asked for. Tables that were made later are not in it.
-        home: The folder of the cluster that made it. A copy of that cluster inherits the row, but not the folder.
+        home: The store prefix of the cluster that made it. A copy of that cluster inherits the row, not the prefix.
         status: A FAILED one keeps nothing in the store.
         at_us: The moment of all its tables; 0 until that is chosen.
         master_key_id: Fingerprint of the master key that decrypts its secrets; empty if it has none. During a

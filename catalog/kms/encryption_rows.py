@@ -111,8 +111,8 @@ class KeyHistoryRow:
     Attributes:
         retired: The ids of the master keys that a rotation of this cluster has replaced.
         kms_keys: The KMS keys that tables have had.
-        homes: The folders of other clusters that were seen in the backup store, each with the ids of the master
-            keys that the acting admin had while it was there.
+        homes: The store prefixes of other clusters that were seen in the backup store, each with the ids of the
+            master keys that the acting admin had while it was there.
     """
 
     retired: tuple[str, ...] = ()

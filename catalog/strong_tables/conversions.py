@@ -1,8 +1,8 @@
 """The rows of a table at each stage of its conversion, and the jobs that do the converting. Pure.
 
 The *source* is the row whose partitions serve the table until the commit point, and the *target* the one whose
-partitions are loaded. When a table becomes strong, the source is the home's row and the target is the stretch row.
-On the way back it is the other way round. `admin.control.strong_tables.conversion` writes these rows.
+partitions are loaded. When a table becomes strong, the source is its region's row and the target is the stretch
+row. On the way back it is the other way round. `admin.control.strong_tables.conversion` writes these rows.
 """
 
 from dataclasses import replace
@@ -21,7 +21,7 @@ _GIVEN_UP: Final = ("DELETING", "CREATION_FAILED")
 
 
 def conversion_job(kind: JobKind, table: TableDescription, now_ms: int) -> JobRow:
-    """Return a new job on the home's row, to be written together with a change of that row.
+    """Return a new job on the converting region's row, to be written together with a change of that row.
 
     A table's jobs of one kind share an id. Each begins above all versions of the earlier ones, so that an admin
     which has slept since then can neither change the job nor write to the table in its name.
@@ -53,9 +53,9 @@ def has_ended(stretch: TableDescription) -> bool:
     return is_ended or stretch.status == "DELETING"
 
 
-def why_given_up(home: TableDescription, stretch: TableDescription | None) -> str:
+def why_given_up(own: TableDescription, stretch: TableDescription | None) -> str:
     """Return why a table that is ENTERING must stay regional after all; empty if its conversion may go on."""
-    if any(member.status in _GIVEN_UP for member in _strong(home).members):
+    if any(member.status in _GIVEN_UP for member in _strong(own).members):
         return "its other members were deleted"
     if stretch is None:
         return ""
@@ -64,7 +64,7 @@ def why_given_up(home: TableDescription, stretch: TableDescription | None) -> st
             return f"{member.region} has another table of that name"
     if has_ended(stretch):
         return "the stretch cluster has ended it"
-    if [each.number for each in home.global_indexes] != [
+    if [each.number for each in own.global_indexes] != [
         each.number for each in stretch.global_indexes
     ]:
         return "its indexes have changed"
@@ -102,12 +102,12 @@ def _loaded_indexes(table: TableDescription, *, is_added: bool) -> TableDescript
 # --- becoming strong ---
 
 
-def entering_target(home: TableDescription, uuid: str, now_ms: int) -> TableDescription:
+def entering_target(own: TableDescription, uuid: str, now_ms: int) -> TableDescription:
     """Return the stretch row, still without an id, into which a region's table is loaded."""
-    return _loaded_indexes(new_stretch_row(home, uuid, now_ms), is_added=False)
+    return _loaded_indexes(new_stretch_row(own, uuid, now_ms), is_added=False)
 
 
-def committed_stretch_row(stretch: TableDescription, home: TableDescription) -> TableDescription:
+def committed_stretch_row(stretch: TableDescription, own: TableDescription) -> TableDescription:
     """Return the stretch row as of the commit point."""
     return _with_new_rules(
         stretch,
@@ -115,47 +115,47 @@ def committed_stretch_row(stretch: TableDescription, home: TableDescription) -> 
         strong=replace(_strong(stretch), phase="STRONG", home=""),
         is_loading=False,
         is_opened=False,
-        time_to_live=home.time_to_live,
+        time_to_live=own.time_to_live,
     )
 
 
-def entered_home_row(
-    home: TableDescription, stretch: TableDescription, now_ms: int
+def entered_source_row(
+    own: TableDescription, stretch: TableDescription, now_ms: int
 ) -> TableDescription:
-    """Return the home's row as a replica row like the others, after the commit point."""
-    copied = with_shared_settings(home, stretch)
+    """Return the source region's row as a replica row like the others, after the commit point."""
+    copied = with_shared_settings(own, stretch)
     strong = replace(_strong(copied), phase="STRONG", home="")
     return _with_new_rules(copied, strong=strong, is_fenced=False, converted_ms=now_ms)
 
 
-def undone_home_row(home: TableDescription) -> TableDescription:
-    """Return the home's row as it was before the conversion."""
-    status = "ACTIVE" if home.status == "UPDATING" else home.status
-    return _with_new_rules(home, strong=None, is_fenced=False, status=status)
+def undone_source_row(own: TableDescription) -> TableDescription:
+    """Return the source region's row as it was before the conversion."""
+    status = "ACTIVE" if own.status == "UPDATING" else own.status
+    return _with_new_rules(own, strong=None, is_fenced=False, status=status)
 
 
 # --- becoming regional ---
 
 
 def leaving_target(
-    home: TableDescription, stretch: TableDescription, *, has_old_items: bool
+    own: TableDescription, stretch: TableDescription, *, has_old_items: bool
 ) -> TableDescription:
-    """Return the home's row while it is loaded. With `has_old_items` it uses the partitions that it once left."""
-    copied = _loaded_indexes(with_shared_settings(home, stretch), is_added=has_old_items)
+    """Return the target region's row while it is loaded. With `has_old_items` it uses its former partitions."""
+    copied = _loaded_indexes(with_shared_settings(own, stretch), is_added=has_old_items)
     return _with_new_rules(copied, is_loading=True, is_opened=False)
 
 
-def left_home_row(
-    home: TableDescription, stretch: TableDescription, now_ms: int
+def left_target_row(
+    own: TableDescription, stretch: TableDescription, now_ms: int
 ) -> TableDescription:
-    """Return the home's row as of the commit point: a regional table, UPDATING until its partitions know."""
+    """Return the target region's row as of the commit point: regional, and UPDATING until its partitions know."""
     return _with_new_rules(
-        home,
+        own,
         strong=None,
         is_loading=False,
         is_opened=False,
         time_to_live=stretch.time_to_live,
-        former_global_ids=(*home.former_global_ids, _strong(home).global_id)[-FORMER_IDS_KEPT:],
+        former_global_ids=(*own.former_global_ids, _strong(own).global_id)[-FORMER_IDS_KEPT:],
         converted_ms=now_ms,
     )
 

@@ -128,8 +128,8 @@ def entering(
             raise no_overrides()
     check_no_destinations(table, region)
     _check_is_at_rest(table)
-    home = Member(region, "ACTIVE", has_row=True, table_uuid=table.uuid)
-    members = [replace(home, is_protected=table.deletion_protection)]
+    source = Member(region, "ACTIVE", has_row=True, table_uuid=table.uuid)
+    members = [replace(source, is_protected=table.deletion_protection)]
     members += [Member(each, "CREATING") for each in replicas]
     members += [Member(each, "CREATING", is_witness=True) for each in witnesses]
     strong = StrongTable(
@@ -263,18 +263,18 @@ def with_protection(stretch: TableDescription, replica: TableDescription) -> Tab
 
 def giving_up(
     request: UpdateTableInput,
-    home: TableDescription,
+    source: TableDescription,
     job: JobRow | None,
     *,
     is_orphan: bool = False,
 ) -> TableDescription:
-    """Return the next version of the home's row of a table that is ENTERING, and shall stay regional after all.
+    """Return the source region's next row of a table that is ENTERING, and shall stay regional after all.
 
     The service knows no such request. Here it is the way out of a conversion that waits for a lost region.
 
     Args:
         request: Has passed `check_only_deletes`.
-        home: The row.
+        source: The row.
         job: The job that converts the table. The row may be written only while that is unchanged.
         is_orphan: Whether the stretch cluster does not have the table, so that the job can never commit.
 
@@ -282,13 +282,15 @@ def giving_up(
         ValidationError: The request does not name exactly the other members.
         ResourceInUseError: The job has decided to commit.
     """
-    strong = home.strong
+    strong = source.strong
     assert strong is not None, "it is becoming strong"
     others = [each for each in strong.members if each.region != strong.region]
     _check_names_all(request, others, strong.region)
     if job is None or not (can_be_undone(job) or is_orphan):
         raise ResourceInUseError(IN_USE)
-    return replace(home, strong=_others_deleting(strong, strong.region), version=home.version + 1)
+    return replace(
+        source, strong=_others_deleting(strong, strong.region), version=source.version + 1
+    )
 
 
 def _others_deleting(strong: StrongTable, region: str) -> StrongTable:

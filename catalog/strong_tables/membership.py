@@ -10,8 +10,8 @@ own row (`next_replica_row`), and then confirms that in the stretch row (`next_s
 
 A member that has a row also gets a copy of that row's deletion protection.
 
-The row of the home region belongs to the job that converts the table. Nothing is concluded from a stretch row that
-is missing, since the region may have been given the address of another stretch cluster.
+The row of the converting region belongs to the job that converts the table. Nothing is concluded from a stretch row
+that is missing, since the region may have been given the address of another stretch cluster.
 """
 
 from dataclasses import replace
@@ -55,7 +55,8 @@ def next_replica_row(
 ) -> TableDescription:
     """Return a region's table as it should be, still with its version; an equal one if nothing is to be done.
 
-    The caller adds the job that a change to the status DELETING needs, or one to the phase LEAVING at home.
+    The caller adds the job that a change to the status DELETING needs, or one to the phase LEAVING in the target
+    region.
 
     Args:
         own: The region's table of the stretch row's name.
@@ -111,7 +112,8 @@ def next_stretch_row(
     if stretch.status == "DELETING":
         return stretch
     if strong.phase == "ENTERING" and strong.home == region and not _is_replica_row(own, stretch):
-        # The home has given the conversion up, or was founded anew. No client has used the stretch table yet.
+        # The source region has given the conversion up, or was founded anew. No client has used the stretch table
+        # yet.
         strong = replace(strong, phase="ENDED")
     for member in strong.members:
         if member.is_witness:
@@ -143,7 +145,8 @@ def _with_replica_confirmed(
     if own is None or own.status == "DELETING":
         return strong
     if not has_row:
-        # The same table without `strong` is the home's after its commit point, or is left to `quorate recover`.
+        # The same table without `strong` is the target region's after its commit point, or is left to `quorate
+        # recover`.
         is_taken = own.uuid != member.table_uuid and member.region != strong.home
         failed = replace(member, status="CREATION_FAILED", has_row=False, is_protected=False)
         return strong.with_member(failed) if is_taken else strong

@@ -21,6 +21,6 @@ def with_region_replaced(strong: StrongTable, old: str, new: str) -> StrongTable
         # writes were a regional table's, and are lost with it.
         return replace(rest.with_member(Member(new, "CREATING")), home=new)
     if strong.phase == "ENTERING":
-        # No client has used the stretch table. A home that lives keeps its table, and can begin again.
+        # No client has used the stretch table. A source region that lives keeps its table, and can begin again.
         return replace(rest, phase="ENDED")
     return rest

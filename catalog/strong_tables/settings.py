@@ -72,11 +72,11 @@ def _new_row(
     )
 
 
-def new_stretch_row(home: TableDescription, uuid: str, now_ms: int) -> TableDescription:
+def new_stretch_row(source: TableDescription, uuid: str, now_ms: int) -> TableDescription:
     """Return the stretch row, still without an id, for a region's table that is ENTERING. It is loading."""
-    assert home.strong is not None, "the router has named the members"
-    row = _new_row(home, replace(home.strong, region=""), uuid, now_ms)
-    tags = tuple(tag for tag in home.tags if tag[0] == PARTITIONS_TAG)
+    assert source.strong is not None, "the router has named the members"
+    row = _new_row(source, replace(source.strong, region=""), uuid, now_ms)
+    tags = tuple(tag for tag in source.tags if tag[0] == PARTITIONS_TAG)
     return replace(row, tags=tags, is_loading=True)
 
 

@@ -11,9 +11,9 @@ own over those records, so it begins and ends by itself, while records and their
 
 A region's admin carries the wishes one way (`next_recording`), and the statuses back (`next_stream_row`).
 
-A conversion moves the items to other partitions, so the home's stream ends, and a *successor* with a new label
-begins. The successor is in the new partitions' rules before they take a client's write, and after the last loaded
-item. So each write is in exactly one of the two streams.
+A conversion moves the items to other partitions, so the converting region's stream ends, and a *successor* with a
+new label begins. The successor is in the new partitions' rules before they take a client's write, and after the
+last loaded item. So each write is in exactly one of the two streams.
 """
 
 from collections.abc import Mapping
@@ -126,7 +126,7 @@ def _wanted(
     if own is None or not belong_together(own, stretch) or own.status == "DELETING":
         return ()
     if not own.is_remote:
-        return recorded  # the successor, which the home's row is about to get
+        return recorded  # the successor, which the converting region's row is about to get
     wanted = [] if own.stream is None else [stretch_label(own, own.stream.label)]
     if own.feed_label:
         assert stretch.strong is not None, "the rows belong together"
@@ -194,11 +194,11 @@ def is_converting(table: TableDescription) -> bool:
 
 
 def check_no_destinations(table: TableDescription, region: str) -> None:
-    """Refuse a conversion while the home has a streaming destination, which would lack changes afterwards.
+    """Refuse a conversion while its region has a streaming destination, which would lack changes afterwards.
 
     Args:
-        table: The row whose change begins the conversion: the home's own, or the stretch row.
-        region: The home.
+        table: The row whose change begins the conversion: the converting region's own, or the stretch row.
+        region: The converting region.
 
     Raises:
         ValidationError: It has one.
@@ -213,35 +213,35 @@ def check_no_destinations(table: TableDescription, region: str) -> None:
 
 
 def with_successor(
-    stretch: TableDescription, home: TableDescription, now_ms: int
+    stretch: TableDescription, mine: TableDescription, now_ms: int
 ) -> tuple[TableDescription, list[StreamRow]]:
-    """Return a stretch row that records the successor of the home's stream, and the rows to insert with it.
+    """Return a stretch row that records the successor of the region's stream, and the rows to insert with it.
 
     Both belong into the write that commits the conversion, whose new rules end the loading.
     """
-    if home.stream is None:
+    if mine.stream is None:
         return stretch, []
     assert stretch.strong is not None, "it is a stretch row"
-    assert home.strong is not None, "it is being converted"
-    member = stretch.strong.member(home.strong.region)
-    assert member is not None, "the home is a member"
-    label = stretch_label(home, stream_label(now_ms, home.last_stream_label))
+    assert mine.strong is not None, "it is being converted"
+    member = stretch.strong.member(mine.strong.region)
+    assert member is not None, "the converting region is a member"
+    label = stretch_label(mine, stream_label(now_ms, mine.last_stream_label))
     strong = stretch.strong.with_member(replace(member, streams=(label,)))
     return replace(stretch, strong=strong), [_stretch_stream(stretch, label, now_ms)]
 
 
 def relabelled(
-    home: TableDescription, stretch: TableDescription | None, now_ms: int
+    mine: TableDescription, stretch: TableDescription | None, now_ms: int
 ) -> TableDescription:
-    """Return the home's row, as a conversion has changed it, with the successor in place of its stream.
+    """Return the region's row, as its conversion has changed it, with the successor in place of its stream.
 
     A row that has become remote takes the label that `with_successor` has given to `stretch`.
     """
-    if home.stream is None:
-        return home
-    label = stream_label(now_ms, home.last_stream_label)
-    if home.is_remote and stretch is not None:
-        prefix = stretch_label(home, "")
+    if mine.stream is None:
+        return mine
+    label = stream_label(now_ms, mine.last_stream_label)
+    if mine.is_remote and stretch is not None:
+        prefix = stretch_label(mine, "")
         found = (each for each in recorded_labels(stretch) if each.startswith(prefix))
         label = _own_label(next(found, label))
-    return replace(home, stream=StreamSetting(label, home.stream.view), last_stream_label=label)
+    return replace(mine, stream=StreamSetting(label, mine.stream.view), last_stream_label=label)

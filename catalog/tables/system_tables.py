@@ -16,7 +16,7 @@ from datamodel.items.key_encoding import KeySchema
 HISTORY_TABLE: Final = "quorate-system-history"
 TRIGGERS_TABLE: Final = "quorate-system-triggers"
 TOKENS_TABLE: Final = "quorate-system:tokens"
-"""The homes of transactions' tokens. No client can take or use a name with a colon."""
+"""The table of transactions' tokens. No client can take or use a name with a colon."""
 SUBJECTS: Final = {
     HISTORY_TABLE: "the history",
     TRIGGERS_TABLE: "the triggers",

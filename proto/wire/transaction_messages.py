@@ -19,8 +19,8 @@ its *participants*.
     JOINT     to the primary, instead of all that, with the actions of all partitions. If they are in one shared
               group, one log entry does everything; else the answer is APART
 
-A transaction with a token has one more participant, the token's *home*. Its intent reserves the token, and its part
-is to remember the token. It is never the primary.
+A transaction with a token has one more participant, the *token partition*. Its intent reserves the token, and its
+part is to remember the token. It is never the primary.
 
 A decision is stamped later than all its intents, and every participant learns that time with COMMIT. So all parts
 of a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0016).
@@ -59,7 +59,7 @@ copy of a JOINT was not done, and the transaction needs intents."""
 
 DONE_BEFORE: Final = "TransactionDoneBefore"
 """The code of a participant's refusal: the same request was done under its token. The participant is the token's
-home, or its table had the primary in another cluster. Clients never see the code."""
+token partition, or its table had the primary in another cluster. Clients never see the code."""
 
 PART_LOST: Final = "TransactionPartLost"
 """The code with which a participant refuses COMMIT: its intent is gone, and it cannot show that its part is done.
@@ -68,8 +68,8 @@ That happens only after `quorate recover`. Clients never see the code."""
 NOT_WHOLE: Final = b"not done in full"
 """Stands in the place of a digest, for a transaction that must never be reported as done."""
 
-AT_HOME: Final = b'{"":0}'
-"""The body of the one action, a CHECK, with which a token's home takes part. No item or key has this form. Storage
+TOKEN_CHECK: Final = b'{"":0}'
+"""The body of the one action, a CHECK, with which a token partition takes part. No item or key is like it. Storage
 nodes before 0.13 take the action for an ordinary check, and remember nothing."""
 
 
@@ -94,8 +94,8 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         keys: Keyspace keys of its items in this partition, for steps without actions.
         intent: The intent that is meant; 0: any (CANCEL).
         primary: Smallest key of the transaction.
-        token: The key under which primary and home remember that it was done: 16 bytes made of the client's token,
-            if any.
+        token: The key under which primary and token partition remember that it was done: 16 bytes made of the
+            client's token, if any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
             A storage node's CANCEL or FORGET may have `NOT_WHOLE` here, which the partition then remembers.
         participants: All participants (DECIDE).

@@ -61,12 +61,12 @@ def is_half_seeded(folder: Path) -> bool:
     return (folder / SEEDING_FILE).exists()
 
 
-def delete_backups(data_dir: Path, backup_store: str, homes: Collection[str]) -> None:
+def delete_backups(data_dir: Path, backup_store: str, prefixes: Collection[str]) -> None:
     """Delete the regions' own folders in the store, if that is the data directory's. Others may share any store."""
     store = data_dir.absolute() / BACKUPS_FOLDER
     if backup_store == str(store):
-        for home in homes:
-            delete(store / home)
+        for prefix in prefixes:
+            delete(store / prefix)
 
 
 def delete(folder: Path) -> None:

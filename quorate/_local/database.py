@@ -213,7 +213,7 @@ class LocalDatabase:
                 data_folder.delete(folder)
             if self._flags.data_dir is not None:
                 data_folder.delete_backups(
-                    self._flags.data_dir, self._flags.backup_store, old.homes()
+                    self._flags.data_dir, self._flags.backup_store, old.store_prefixes()
                 )
             del old
             gc.collect()  # an instance is full of cycles, and automatic collection is rare here

@@ -94,9 +94,9 @@ class Instance:
         """Unix seconds on the regions' clock."""
         return self._machine.wall_clock() + self.skipped_s
 
-    def homes(self) -> list[str]:
+    def store_prefixes(self) -> list[str]:
         """The clusters' folders in `archive_store`. The instance must have started."""
-        return [home for cluster in self.clusters.values() if (home := cluster.home())]
+        return [prefix for cluster in self.clusters.values() if (prefix := cluster.store_prefix())]
 
     async def start(self) -> None:
         """Start all clusters. If one fails, stop those that have started."""

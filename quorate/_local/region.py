@@ -26,7 +26,7 @@ from quorate._local.memory_disk import memory_disk
 from raft.group import GroupId
 from router.composition import Router
 from router.context import Dispatch
-from runtime.archive.formats import home_of
+from runtime.archive.formats import store_prefix_of
 from runtime.cluster.catalog import CatalogClient, WriteConflict
 from runtime.cluster.key_gate import job_blocker
 from runtime.inspection.slow_requests import Question
@@ -65,11 +65,11 @@ class Cluster:
         await self._start_storage(stack)
         await self._start_admin(stack)
 
-    def home(self) -> str:
+    def store_prefix(self) -> str:
         """Its folder in the backup store; empty if it was never formed."""
         region = flags_of(ADMIN, self._name, self._flags).region
         cluster_id = self.storage.core.cluster_id()
-        return cluster_id and home_of(region, cluster_id)
+        return cluster_id and store_prefix_of(region, cluster_id)
 
     async def catch_up(self) -> None:
         """Let the control plane do what is due now, and wait until routers have heard of it."""

@@ -35,7 +35,7 @@ def locate(table: TableDescription, regional: Cluster, stretch: Cluster | None) 
         raise _unavailable(table, "this region's catalog is older than its conversion")
     if table.strong is None:
         return Location(regional, table)
-    # The stretch row has the commit point of becoming strong. The home's row follows later.
+    # The stretch row has the commit point of becoming strong. The source region's row follows later.
     if (
         stretch
         and stored

@@ -41,7 +41,8 @@ def entry_of(caller: Caller, started: float, code: str, references: Iterable[str
             waited_s[where, wait.group] += wait.ended - wait.began
     slowest = heapq.nlargest(PARTITIONS_MAX, waited_s, key=waited_s.__getitem__)
     partitions = [_partition(*each, attempts[each]) for each in slowest]
-    # A reader needs a permission on each of the entry's tables, so a token's home is only among its partitions.
+    # A reader needs a permission on each of the entry's tables, so a token partition is listed only among its
+    # partitions.
     asked = (each.table for each in partitions if each.table != TOKENS_TABLE)
     names = [*map(table_name_in, references), *asked]
     return SlowRequest(

@@ -21,11 +21,11 @@ def refresh(services: Services, stale: TableEntry, then: OnTable) -> None:
     if stale.name != TOKENS_TABLE:
         services.tables.refresh(stale, then)
         return
-    homes = services.token_homes[stale.cluster]
-    if homes.entry is None or homes.entry is stale:
-        homes.search(lambda _: then(homes.entry or ServiceUnavailableError()))
+    tokens = services.token_partitions[stale.cluster]
+    if tokens.entry is None or tokens.entry is stale:
+        tokens.search(lambda _: then(tokens.entry or ServiceUnavailableError()))
     else:
-        then(homes.entry)
+        then(tokens.entry)
 
 
 def ask_partition(

@@ -22,7 +22,7 @@ from router.context import Services
 from router.routing.clusters import Cluster
 from router.routing.failures import not_executed
 from router.routing.partition_map import TableEntry
-from router.routing.token_homes import TokenHomes, home_action
+from router.routing.token_partitions import TokenPartitions, token_action
 from router.transactions.partition_requests import ask_partition
 from router.transactions.write_parts import Repeated, TransactionIdentity
 from runtime.cluster.timeline import Cause, Timeline, timed
@@ -58,9 +58,9 @@ def recent_conversion_ms(services: Services, entries: Iterable[TableEntry]) -> i
 
 
 class TokenLookup:
-    """One lookup of a token. It asks homes first, and then primaries.
+    """One lookup of a token. It asks token partitions first, and then primaries.
 
-    A primary knows the tokens that were stored before tokens had homes. It also knows whether all parts
+    A primary knows the tokens that were stored before there were token partitions. It also knows whether all parts
     of the transaction are done, and only then may the client hear of a success.
     """
 
@@ -91,25 +91,27 @@ class TokenLookup:
         """Ask.
 
         Args:
-            clusters: The clusters whose homes are asked; at least one.
+            clusters: The clusters whose token partitions are asked; at least one.
             primaries: The keys that may have been the transaction's smallest, with their tables.
             converted_ms: If only tokens from before a conversion matter, its time. A cluster that has been found
                 without a table of tokens since then is not searched again.
         """
         self._primaries, self._left = primaries, len(clusters)
         for cluster in clusters:
-            homes = self._services.token_homes[cluster]
-            ask = partial(self._ask_home, homes, converted_ms)
-            if homes.entry is not None or 0 < converted_ms <= homes.searched_after_ms:
+            tokens = self._services.token_partitions[cluster]
+            ask = partial(self._ask_token_partition, tokens, converted_ms)
+            if tokens.entry is not None or 0 < converted_ms <= tokens.searched_after_ms:
                 ask(True)
             else:
-                homes.search(timed(self._timeline, Cause.CATALOG, self._services.now, ask))
+                tokens.search(timed(self._timeline, Cause.CATALOG, self._services.now, ask))
 
-    def _ask_home(self, homes: TokenHomes, converted_ms: int, is_current: bool) -> None:
-        if homes.entry is not None:
-            self._ask(homes.entry, home_action(homes.entry, self._identity.token))
+    def _ask_token_partition(
+        self, tokens: TokenPartitions, converted_ms: int, is_current: bool
+    ) -> None:
+        if tokens.entry is not None:
+            self._ask(tokens.entry, token_action(tokens.entry, self._identity.token))
         elif is_current:
-            homes.searched_after_ms = max(homes.searched_after_ms, converted_ms)
+            tokens.searched_after_ms = max(tokens.searched_after_ms, converted_ms)
             self._take(None)
         else:
             self._take(ServiceUnavailableError())
@@ -149,7 +151,7 @@ class TokenLookup:
             case Refused() if answer.code in _ABOUT_THE_TOKEN:
                 self._take(error_for_code(answer.code, answer.message))
             case Written() | Refused(code="TransactionConflictException") | None:
-                # A partition looks for the token before the item. For one that is gone, the home speaks.
+                # A partition looks for the token before the item. For one that is gone, the token partition speaks.
                 self._take(None)
             case _:
                 self._take(not_executed(answer))

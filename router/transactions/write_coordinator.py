@@ -5,7 +5,7 @@
     several               PREPARE at all but the primary, DECIDE there, COMMIT at the others; the client is answered
                           when they have; FORGET follows. Whatever is in the way: CANCEL
 
-A token's home counts as one more partition. It is the first participant, so it is asked whatever the others say.
+The token partition counts as one more. It is the first participant, so it is asked whatever the others say.
 
 Nothing that is here has to be remembered: when this process ends, the partitions find out by themselves what became
 of the transaction (`storagenode.workers.abandoned_transactions`). A transaction that is certainly not decided can
@@ -57,7 +57,7 @@ from router.routing.clusters import Cluster
 from router.routing.failures import for_write_in_doubt, not_executed
 from router.routing.joint_routes import note_position, parts_of
 from router.routing.partition_map import TableEntry
-from router.routing.token_homes import home_action
+from router.routing.token_partitions import token_action
 from router.transactions.one_cluster import cluster_of
 from router.transactions.partition_requests import ask_partition, refresh
 from router.transactions.telling import Telling
@@ -149,7 +149,7 @@ class WriteTransaction:
             self._on_end(members)
             return
         self._members = members
-        if self._token and not self._add_home():
+        if self._token and not self._add_token_partition():
             return
         if len(self._members) == 1 and self._is_out:
             self._ask_primary(DECIDE)  # under the same id: it is not done twice
@@ -171,14 +171,14 @@ class WriteTransaction:
         for member in others[:1] if self._is_in_order else others:
             self._prepare(member)
 
-    def _add_home(self) -> bool:
-        """Make the token's home a participant. False if something is asked first, whose answer goes on."""
+    def _add_token_partition(self) -> bool:
+        """Make the token's partition a participant. False if something is asked first, whose answer goes on."""
         services = self._services
-        homes = services.token_homes[self._cluster]
-        if homes.entry is None:
+        tokens = services.token_partitions[self._cluster]
+        if tokens.entry is None:
             # Probe: a transaction waits for the table of tokens.
-            found = timed(self._timeline, Cause.CATALOG, services.now, self._found_homes)
-            homes.search(found, creates=True)
+            found = timed(self._timeline, Cause.CATALOG, services.now, self._found_tokens)
+            tokens.search(found, creates=True)
             return False
         other = services.stretch if self._cluster is services.regional else services.regional
         if (
@@ -192,12 +192,14 @@ class WriteTransaction:
             lookup = TokenLookup(services, self._identity, self._deadline, self._timeline, then)
             lookup.start([other], converted_ms=since)
             return False
-        action = home_action(homes.entry, self._token)
-        home = Member(homes.entry, homes.entry.group_of(action.key), [], [action], [action.key])
-        self._members.insert(1, home)
+        action = token_action(tokens.entry, self._token)
+        token_partition = Member(
+            tokens.entry, tokens.entry.group_of(action.key), [], [action], [action.key]
+        )
+        self._members.insert(1, token_partition)
         return True
 
-    def _found_homes(self, is_found: bool) -> None:
+    def _found_tokens(self, is_found: bool) -> None:
         if is_found:
             self._begin_anew()
         else:
@@ -433,7 +435,7 @@ class WriteTransaction:
             self._cancel(partial(self._on_end, Cancelled(reasons)))
 
     def _may_have_token(self, member: Member) -> bool:
-        """Whether a partition may know an earlier try: the home, or the primary now or before a conversion."""
+        """Whether a partition may know an earlier try: the token's, or the primary now or before a conversion."""
         if not self._token:
             return False
         primary, table = self._members[0], member.entry.description

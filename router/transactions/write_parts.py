@@ -78,7 +78,7 @@ Ending: TypeAlias = Committed | Repeated | Cancelled | DynamoDBError
 
 @dataclass(slots=True)
 class Member:
-    """A partition, with its actions and their `places` in the request. A token's home has no places."""
+    """A partition, with its actions and their `places` in the request. A token's partition has no places."""
 
     entry: TableEntry
     group: int

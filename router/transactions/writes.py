@@ -52,7 +52,7 @@ from router.transactions.write_parts import (
 )
 
 _MISFITS: Final = (ResourceNotFoundError, ValidationError)
-"""The errors with which a coordinator ends before the token's home has answered."""
+"""The errors with which a coordinator ends before the token's partition has answered."""
 _FAILED: Final = "ConditionalCheckFailed"
 _DUPLICATE: Final = Reason("DuplicateItem", DuplicateItemError.default_message)
 
@@ -145,9 +145,9 @@ class TransactedWrites:
             call.guard(self._tell)(refusal)
             return
         found = [known_table(call, write.reference) for write in self._writes]
-        homes = {services.regional if entry is None else entry.cluster for entry in found}
+        owners = {services.regional if entry is None else entry.cluster for entry in found}
         has_converted = recent_conversion_ms(services, filter(None, found))
-        clusters = [each for each in services.clients if each in homes or has_converted]
+        clusters = [each for each in services.clients if each in owners or has_converted]
         smallest = dict(sorted(filter(None, self._keys()), key=lambda each: each[1], reverse=True))
 
         def go_on(done: Repeated | None) -> None:

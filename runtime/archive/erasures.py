@@ -1,6 +1,6 @@
 """The records of erasures in the backup store, and what they take out of a table's past.
 
-    <home>/erasures/<digest of the table's name>/<time>-<erasure id>    `StoredErasure`
+    <prefix>/erasures/<digest of the table's name>/<time>-<erasure id>    `StoredErasure`
 
 No such object is deleted. A record whose time is raised gets a further one.
 
@@ -46,14 +46,14 @@ class StoredErasure(msgspec.Struct, frozen=True):
     row: bytes
 
 
-def erasure_key(home: str, row: ErasureRow) -> str:
+def erasure_key(prefix: str, row: ErasureRow) -> str:
     """Return the key of a record's copy. A table's keys sort by time."""
-    return f"{erasures_prefix(home, row.table_name)}{row.at_us:020d}-{row.erasure_id}"
+    return f"{erasures_prefix(prefix, row.table_name)}{row.at_us:020d}-{row.erasure_id}"
 
 
-async def write_erasure(store: ObjectStore, home: str, row: ErasureRow) -> None:
+async def write_erasure(store: ObjectStore, prefix: str, row: ErasureRow) -> None:
     """Write a record's copy and read it back. Raises `StoreError` and `Damaged`."""
-    key = erasure_key(home, row)
+    key = erasure_key(prefix, row)
     await store.put(key, encode_document(StoredErasure(VERSION, msgspec.msgpack.encode(row))))
     await read_erasure(store, key)
 
@@ -84,13 +84,20 @@ async def newest_keys(store: ObjectStore, prefix: str, after: str = "") -> list[
 
 
 async def read_erasures(
-    store: ObjectStore, home: str, table_name: str, from_us: int, known: Iterable[ErasureRow] = ()
+    store: ObjectStore,
+    store_prefix: str,
+    table_name: str,
+    from_us: int,
+    known: Iterable[ErasureRow] = (),
 ) -> list[ErasureRow]:
     """Return a cluster's records for a table name, from a time on. Those that are `known` are not read again.
 
     Raises as `read_erasure`: a reader that passed over a record would bring its items back.
     """
-    prefix, rows = erasures_prefix(home, table_name), {erasure_key(home, row): row for row in known}
+    prefix, rows = (
+        erasures_prefix(store_prefix, table_name),
+        {erasure_key(store_prefix, row): row for row in known},
+    )
     keys = await newest_keys(store, prefix, f"{prefix}{from_us:020d}")
     return [rows.get(key) or await read_erasure(store, key) for key in keys]
 

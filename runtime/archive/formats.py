@@ -1,6 +1,6 @@
 """The objects of an archive: their keys, what they hold, and the envelope around each. Pure.
 
-    <region>/<cluster id>/                       a cluster's home; no other cluster writes there
+    <region>/<cluster id>/                       a cluster's store prefix; no other cluster writes there
         access                                   `AccessCopy`: its identities and policies, as they are now
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
@@ -257,53 +257,53 @@ def part_digest(part: Part) -> bytes:
 # --- keys ---
 
 
-def home_of(region: str, cluster_id: str) -> str:
+def store_prefix_of(region: str, cluster_id: str) -> str:
     """The folder that a cluster writes to."""
     return f"{region}/{cluster_id}"
 
 
-def home_in(key: str) -> str:
+def store_prefix_in(key: str) -> str:
     """The folder of the cluster that has written an object."""
     return "/".join(key.split("/")[:2])
 
 
-def is_at_home(key: str, cluster_id: str) -> bool:
-    """Whether a key or folder lies in a cluster's home. A copy of a cluster inherits those of the original."""
+def is_under_prefix(key: str, cluster_id: str) -> bool:
+    """Whether a key or folder lies under a cluster's store prefix. A cluster's copy inherits the original's."""
     return key.split("/")[1:2] == [cluster_id]
 
 
-def backup_key(home: str, backup_id: str) -> str:
+def backup_key(prefix: str, backup_id: str) -> str:
     """The key of a backup's manifest."""
-    return f"{home}/backups/{backup_id}"
+    return f"{prefix}/backups/{backup_id}"
 
 
-def listed_key(home: str, table_name: str, uuid: str = "") -> str:
+def listed_key(prefix: str, table_name: str, uuid: str = "") -> str:
     """The key of a `ListedArchive`; without `uuid`, the key prefix for all tables of this name."""
-    return f"{home}/archives/{_name_digest(table_name)}-{uuid}"
+    return f"{prefix}/archives/{_name_digest(table_name)}-{uuid}"
 
 
-def erasures_prefix(home: str, table_name: str = "") -> str:
+def erasures_prefix(prefix: str, table_name: str = "") -> str:
     """The key prefix of the records of a table's erasures; without a name, that of all tables."""
-    return f"{home}/erasures/{table_name and _name_digest(table_name) + '/'}"
+    return f"{prefix}/erasures/{table_name and _name_digest(table_name) + '/'}"
 
 
 def _name_digest(table_name: str) -> str:
     return blake2b(table_name.encode(), digest_size=8).hexdigest()
 
 
-def idle_key(home: str) -> str:
+def idle_key(prefix: str) -> str:
     """The key of a cluster's `IdleWindows`."""
-    return f"{home}/idle"
+    return f"{prefix}/idle"
 
 
-def access_key(home: str) -> str:
+def access_key(prefix: str) -> str:
     """The key of the copy of a cluster's identities and policies."""
-    return f"{home}/access"
+    return f"{prefix}/access"
 
 
-def kms_copy_key(home: str, key_id: str = "") -> str:
+def kms_copy_key(prefix: str, key_id: str = "") -> str:
     """The key of the copy of a KMS key; without `key_id`, the prefix of them all."""
-    return f"{home}/kms/{key_id}"
+    return f"{prefix}/kms/{key_id}"
 
 
 def sentinel_key(folder: str) -> str:
@@ -311,9 +311,9 @@ def sentinel_key(folder: str) -> str:
     return f"{folder}/sentinel" if folder.endswith(SENTINEL_SUFFIX) else ""
 
 
-def table_folder(home: str, uuid: str) -> str:
+def table_folder(prefix: str, uuid: str) -> str:
     """The folder that holds a table's windows."""
-    return f"{home}/tables/{uuid}"
+    return f"{prefix}/tables/{uuid}"
 
 
 def changes_prefix(folder: str, group: int) -> str:

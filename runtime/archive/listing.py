@@ -151,23 +151,23 @@ async def read_progress(
 
 
 async def idle_windows(
-    store: ObjectStore, home: str, on_damage: OnDamage = log_damage
+    store: ObjectStore, prefix: str, on_damage: OnDamage = log_damage
 ) -> dict[str, Window]:
     """Read how far a cluster's idle tables are, by the folders of their windows."""
-    found = await _read_if_whole(store, idle_key(home), IdleWindows, on_damage)
+    found = await _read_if_whole(store, idle_key(prefix), IdleWindows, on_damage)
     return {} if found is None else {window.folder: window for window in found.windows}
 
 
-async def homes(store: ObjectStore, region: str = "") -> list[str]:
-    """The homes of all clusters that write to a store, or of those of one region."""
+async def store_prefixes(store: ObjectStore, region: str = "") -> list[str]:
+    """The store prefixes of all clusters that write to a store, or of those of one region."""
     regions = [region] if region else await store.folders("")
     return [f"{each}/{name}" for each in regions for name in await store.folders(f"{each}/")]
 
 
-async def backups(store: ObjectStore, home: str) -> list[BackupManifest]:
+async def backups(store: ObjectStore, prefix: str) -> list[BackupManifest]:
     """A cluster's backups, the oldest first, without the pieces of their plans. Damaged ones are logged."""
     found = []
-    async for each in store.objects(f"{home}/backups/"):
+    async for each in store.objects(f"{prefix}/backups/"):
         manifest = await _read_if_whole(store, each.key, BackupManifest, log_damage)
         if manifest is not None:
             manifest.plan.pieces.clear()
@@ -176,15 +176,17 @@ async def backups(store: ObjectStore, home: str) -> list[BackupManifest]:
 
 
 async def archives(
-    store: ObjectStore, home: str, on_damage: OnDamage, table_name: str | None = None
+    store: ObjectStore, store_prefix: str, on_damage: OnDamage, table_name: str | None = None
 ) -> list[ListedArchive]:
     """A cluster's tables with recovery on, or those of one name, with windows as far as the store has them.
 
     After `on_damage`, a table may be missing, or its latest time may be earlier than it was.
     """
-    prefix = f"{home}/archives/" if table_name is None else listed_key(home, table_name)
+    prefix = (
+        f"{store_prefix}/archives/" if table_name is None else listed_key(store_prefix, table_name)
+    )
     found = []
-    idle = await idle_windows(store, home, on_damage)
+    idle = await idle_windows(store, store_prefix, on_damage)
     async for each in store.objects(prefix):
         listed = await _read_if_whole(store, each.key, ListedArchive, on_damage)
         if listed is not None and table_name in (None, listed.row.table_name):

@@ -65,7 +65,7 @@ def table_rules(table: TableDescription) -> TableRules:
     """Return the rules that each partition of the table must know.
 
     A table that is being deleted has no stream, feeds no index, expires no item and takes no client writes. Other
-    regions still get its remaining changes. The partitions that a strong table has left in its home region do
+    regions still get its remaining changes. The partitions that a strong table has left in its source region do
     nothing either, until the table is loaded into them again. A load appears in no stream.
     """
     if table.status == "DELETING" or (table.is_remote and not table.is_loading):

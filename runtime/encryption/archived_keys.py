@@ -18,7 +18,7 @@ class KeyedObject(NamedTuple):
     key: KeyName
 
 
-async def keyed_object(store: ObjectStore, home: str, table_uuid: str) -> KeyedObject | None:
+async def keyed_object(store: ObjectStore, prefix: str, table_uuid: str) -> KeyedObject | None:
     """Return one of a table's objects that is under a KMS key; None if it has none. Raises `StoreError`.
 
     One stands for all: while they differ, the table is UPDATING and both keys must stay usable.
@@ -26,7 +26,7 @@ async def keyed_object(store: ObjectStore, home: str, table_uuid: str) -> KeyedO
     assert isinstance(store, EncryptedStore), (
         "routers and admins reach the store through their keys"
     )
-    folder = table_folder(home, table_uuid)
+    folder = table_folder(prefix, table_uuid)
     for window in await store.folders(f"{folder}/"):
         for kind in ("parts", "changes"):
             async for each in store.objects(f"{folder}/{window}/{kind}/"):

@@ -22,7 +22,7 @@ from typing import Final
 from catalog.access_rows import CLUSTER
 from catalog.backups.rows import ArchiveRow
 from catalog.kms.encryption_rows import EncryptionRow, TableKey
-from runtime.archive.formats import base_of_part, home_in, is_at_home
+from runtime.archive.formats import base_of_part, is_under_prefix, store_prefix_in
 from runtime.archive.listing import read_base
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import PLAIN, EncryptedStore, table_of_items
@@ -36,9 +36,9 @@ RECHECK_S: Final = 600.0
 _MANIFEST_FOLDERS: Final = ("clusters", "backups", "archives")
 
 
-def is_trusted(home: str, trusted_homes: str) -> bool:
+def is_trusted(prefix: str, trusted_prefixes: str) -> bool:
     """Whether a value of `--trust-plain-backups` names a folder."""
-    return home in (each.strip(" /") for each in trusted_homes.split(","))
+    return prefix in (each.strip(" /") for each in trusted_prefixes.split(","))
 
 
 class ForgeryCheck:
@@ -49,13 +49,13 @@ class ForgeryCheck:
         view: CatalogView,
         cluster_id: Callable[[], str],
         now: Callable[[], float],
-        trusted_homes: str,
+        trusted_prefixes: str,
     ) -> None:
-        """Create it. `trusted_homes` is the value of `--trust-plain-backups`."""
+        """Create it. `trusted_prefixes` is the value of `--trust-plain-backups`."""
         self._view, self._cluster_id, self._now = view, cluster_id, now
-        self._trusted_homes = trusted_homes
+        self._trusted_prefixes = trusted_prefixes
         self._plain_until: dict[str, float] = {}
-        self._encrypted_homes: set[str] = set()
+        self._encrypted_prefixes: set[str] = set()
         self._digested: set[str] = (
             set()
         )  # the parts with digests of the base copy that was read last
@@ -65,16 +65,16 @@ class ForgeryCheck:
         """See `Suspicion`."""
         if key is not None and not self._may_have(name, key):
             return f"{name} is under another table's key"
-        home = home_in(name)
-        if await self._is_believed(store, home, is_plain=key is None):
+        prefix = store_prefix_in(name)
+        if await self._is_believed(store, prefix, is_plain=key is None):
             return ""
-        is_foreign = not is_at_home(home, self._cluster_id())
+        is_foreign = not is_under_prefix(prefix, self._cluster_id())
         if key is not None and is_foreign and await self._has_digest(store, name):
             return ""
         fault = "is not encrypted" if key is None else "is not authenticated by a master key"
         return (
             f"{name} {fault}, so it may be forged. If you know that it is not, start admins and routers "
-            f"(or `quorate up`) with {TRUST_PLAIN_BACKUPS.flag} {home}"
+            f"(or `quorate up`) with {TRUST_PLAIN_BACKUPS.flag} {prefix}"
         )
 
     def _may_have(self, name: str, key: TableKey) -> bool:
@@ -92,10 +92,10 @@ class ForgeryCheck:
                 self._digested = {part.key for part in parts if part.digest}
         return name in self._digested
 
-    async def _is_believed(self, store: EncryptedStore, home: str, *, is_plain: bool) -> bool:
-        if is_trusted(home, self._trusted_homes):
+    async def _is_believed(self, store: EncryptedStore, prefix: str, *, is_plain: bool) -> bool:
+        if is_trusted(prefix, self._trusted_prefixes):
             return True
-        if is_at_home(home, self._cluster_id()):
+        if is_under_prefix(prefix, self._cluster_id()):
             row = self._view.rows(EncryptionRow).get(CLUSTER, EncryptionRow())
             if is_plain:
                 return not row.refuses_plain
@@ -107,18 +107,18 @@ class ForgeryCheck:
         if is_encrypting(self._view):
             return False
         async with self._looking:
-            if home in self._plain_until and self._now() < self._plain_until[home]:
+            if prefix in self._plain_until and self._now() < self._plain_until[prefix]:
                 return True
-            if home in self._encrypted_homes or await _has_encrypted_manifest(store, home):
-                self._encrypted_homes.add(home)
+            if prefix in self._encrypted_prefixes or await _has_encrypted_manifest(store, prefix):
+                self._encrypted_prefixes.add(prefix)
                 return False
-            self._plain_until[home] = self._now() + RECHECK_S
+            self._plain_until[prefix] = self._now() + RECHECK_S
             return True
 
 
-async def _has_encrypted_manifest(store: EncryptedStore, home: str) -> bool:
+async def _has_encrypted_manifest(store: EncryptedStore, prefix: str) -> bool:
     for folder in _MANIFEST_FOLDERS:
-        async for listed in store.objects(f"{home}/{folder}/"):
+        async for listed in store.objects(f"{prefix}/{folder}/"):
             try:
                 if await store.needed_keys(listed.key) - {PLAIN}:
                     return True

@@ -34,8 +34,8 @@ from runtime.archive.formats import (
     ENVELOPE_SIZE,
     Damaged,
     envelope,
-    home_in,
     open_envelope,
+    store_prefix_in,
 )
 from runtime.archive.listing import INLINE_BYTES_MAX
 from runtime.encryption.key_pairs import data_key, new_data_key
@@ -95,8 +95,8 @@ class StoreKeys(Protocol):
     def master_key(self, key_id: str) -> MasterKey:
         """Return a master key."""
 
-    async def secret_of(self, key: TableKey, home: str) -> bytes:
-        """Return the secret of a table key that was found in this cluster's home."""
+    async def secret_of(self, key: TableKey, prefix: str) -> bytes:
+        """Return the secret of a table key that was found under this cluster's store prefix."""
 
 
 class Suspicion(Protocol):
@@ -323,7 +323,8 @@ class EncryptedStore:
                 aes_key = self._keys.master_key(header.master_key_id).material
             else:
                 aes_key = data_key(
-                    await self._keys.secret_of(header.table_key, home_in(name)), header.ephemeral
+                    await self._keys.secret_of(header.table_key, store_prefix_in(name)),
+                    header.ephemeral,
                 )
             return await _compute(data, lambda: decrypt_salted(aes_key, data, _context(name)))
         except DecryptionError:

@@ -88,7 +88,7 @@ class CatalogStoreKeys:
             )
         return self._masters[key_id]
 
-    async def secret_of(self, key: TableKey, home: str) -> bytes:
+    async def secret_of(self, key: TableKey, prefix: str) -> bytes:
         """See `StoreKeys`."""
         if self._now() - self._emptied_at >= CACHE_S:
             self._secrets, self._emptied_at = {}, self._now()
@@ -96,9 +96,9 @@ class CatalogStoreKeys:
             return secret
         try:
             if key.kms_key.service == BUILT_IN and key.kms_key.key_id in self._view.rows(KmsKey):
-                return await self._unwrap_known(key, home)
+                return await self._unwrap_known(key, prefix)
             secret = self._secrets[key] = await self._table_keys.unwrap(
-                key, await self._copy(key, home)
+                key, await self._copy(key, prefix)
             )
         except KeyRefused as error:
             raise KeyMissing(str(error)) from None
@@ -106,7 +106,7 @@ class CatalogStoreKeys:
             raise StoreUnavailable(f"the key service: {error}") from None
         return secret
 
-    async def _unwrap_known(self, key: TableKey, home: str) -> bytes:
+    async def _unwrap_known(self, key: TableKey, prefix: str) -> bytes:
         """Unwrap a table key whose KMS key is in this cluster's catalog. The result is not cached."""
         try:
             return await self._table_keys.unwrap(key)
@@ -114,11 +114,13 @@ class CatalogStoreKeys:
             if error.code != "InvalidCiphertextException":
                 raise
         # The KMS key was restored from a backup, and its own cluster has rotated it since.
-        return await self._table_keys.unwrap(key, await self._copy(key, home))
+        return await self._table_keys.unwrap(key, await self._copy(key, prefix))
 
-    async def _copy(self, key: TableKey, home: str) -> KmsKey | None:
+    async def _copy(self, key: TableKey, prefix: str) -> KmsKey | None:
         """Return a built-in KMS key as its cluster has last copied it to the store."""
         if key.kms_key.service == BUILT_IN and self.store is not None:
             with suppress(NoSuchObject):
-                return await read_object(self.store, kms_copy_key(home, key.kms_key.key_id), KmsKey)
+                return await read_object(
+                    self.store, kms_copy_key(prefix, key.kms_key.key_id), KmsKey
+                )
         return None

@@ -203,7 +203,7 @@ class Load:
         self.weighted.append((key, WRITE_WEIGHT * (mean + beyond)))
 
     def count_token(self, key: bytes) -> None:
-        """Note a token at its home. Its write unit can make the partition split, but is never throttled."""
+        """Note a token in its partition. Its write unit can make the partition split, but is never throttled."""
         self.write_mark.stop += 1
         self.samples.append(key)
 

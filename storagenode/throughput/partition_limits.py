@@ -6,7 +6,7 @@ in all, if routers of all zones ask. A partition that was idle may burst by one 
 
 Only routers are refused, and only what they begin: a write that is known already is answered, and a transaction
 that may be decided already is, too. What the system does by itself, expiry and the upkeep of indexes, is not
-counted. Nor are the writes of a bulk put, or tokens at their homes.
+counted. Nor are the writes of a bulk put, or tokens in their partitions.
 A transaction that would be one entry falls back to the protocol with
 intents if one of its participants is at its limit: that protocol then refuses it.
 """

@@ -87,7 +87,7 @@ class Forgotten(msgspec.Struct, array_like=True, tag=4, gc=False, frozen=True):
 
 
 class Remembered(msgspec.Struct, array_like=True, tag=5, gc=False, frozen=True):
-    """The request with this digest was done under a token. `primary` is its smallest key, or that of the home.
+    """The request with this digest was done under a token. `primary` is its smallest key, or the token's own.
 
     A *receipt* has the same form, and says how an intent has ended (`receipt_token`).
     """

@@ -38,7 +38,7 @@ class TimeTravel:
         for replica in self._led():
             for mark in (replica.status.load.read_mark, replica.status.load.write_mark):
                 mark.filled_at -= seconds
-            # A client is answered before its token's home has committed, and that token must age too.
+            # A client is answered before its token's partition has committed, and that token must age too.
             await until(partial(_has_no_writes, replica))
             await self.resolver.skip(replica, seconds)
 

@@ -9,18 +9,18 @@ REGIONS_FLAG = f"--regions={','.join(REGIONS)}"
 ACTIVE_S = 90
 
 
-def strong_request(name, *, witness=False, home=HERE):
+def strong_request(name, *, witness=False, source=HERE):
     """The UpdateTable that makes a table strong. With `witness`, the last of the other regions gets no replica."""
-    others = [{"Create": {"RegionName": region}} for region in REGIONS if region != home]
+    others = [{"Create": {"RegionName": region}} for region in REGIONS if region != source]
     request = {"TableName": name, "MultiRegionConsistency": "STRONG"}
     if witness:
         request["GlobalTableWitnessUpdates"] = [others.pop()]
     return request | {"ReplicaUpdates": others}
 
 
-def replica_regions(request, home=HERE):
-    """The regions that have a replica after a `strong_request`, its home first."""
-    return [home, *(each["Create"]["RegionName"] for each in request["ReplicaUpdates"])]
+def replica_regions(request, source=HERE):
+    """The regions that have a replica after a `strong_request`, its source region first."""
+    return [source, *(each["Create"]["RegionName"] for each in request["ReplicaUpdates"])]
 
 
 def is_strong(table):
@@ -33,16 +33,16 @@ def is_strong(table):
     return table.get("MultiRegionConsistency") == "STRONG" and set(states) == {"ACTIVE"}
 
 
-def make_strong(clients, name, *, witness=False, home=HERE):
+def make_strong(clients, name, *, witness=False, source=HERE):
     """Make an active table strong, and wait until each replica says so. `clients` are boto3's, by region."""
-    request = strong_request(name, witness=witness, home=home)
+    request = strong_request(name, witness=witness, source=source)
 
     def is_accepted():  # not while other regions still hold an earlier strong table of this name
-        with suppress(clients[home].exceptions.ResourceInUseException):
-            return clients[home].update_table(**request)
+        with suppress(clients[source].exceptions.ResourceInUseException):
+            return clients[source].update_table(**request)
 
     wait_until(is_accepted, ACTIVE_S, f"{name} is not in use")
-    for region in replica_regions(request, home):
+    for region in replica_regions(request, source):
         wait_until(
             lambda at=clients[region]: is_strong(at.describe_table(TableName=name)["Table"]),
             ACTIVE_S,

@@ -20,8 +20,8 @@ from typing import Final
 
 from admin.control.backups.cuts import Cuts, Lost, gap, window_from
 from admin.control.backups.erasures.clean_plans import CleanPlans
-from admin.control.backups.home import Home
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.backups.jobs import backup_id, backup_job
@@ -59,7 +59,7 @@ class BackupJobs:
         reconciler: ArchiveReconciler,
         cuts: Cuts,
         clean_plans: CleanPlans,
-        home: Home,
+        prefix: StorePrefix,
         wall_clock: Callable[[], float],
     ) -> None:
         self._catalog = catalog
@@ -67,7 +67,7 @@ class BackupJobs:
         self._reconciler = reconciler
         self._cuts = cuts
         self._clean_plans = clean_plans
-        self._home = home
+        self._prefix = prefix
         self._wall_clock = wall_clock
 
     async def create(self, job: JobRow) -> JobRow | None:
@@ -161,10 +161,10 @@ class BackupJobs:
         return is_locked_for_good(view, table_id) or (is_late and bool(key_refusal(view, table_id)))
 
     async def _finish(self, job: JobRow, row: BackupRow, plan: Plan) -> None:
-        key = backup_key(self._home.folder, row.backup_id)
+        key = backup_key(self._prefix.folder, row.backup_id)
         done = _next(row, status="AVAILABLE", manifest=key)
-        await self._home.store.put(key, encode_document(BackupManifest(done, plan)))
-        await read_backup(self._home.store, key)
+        await self._prefix.store.put(key, encode_document(BackupManifest(done, plan)))
+        await read_backup(self._prefix.store, key)
         await self._catalog.write([update(done), remove(job)])
 
     async def before_deletion(self, job: JobRow) -> None:

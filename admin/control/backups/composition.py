@@ -8,7 +8,6 @@ from admin.control.backups.erasures.clean_plans import CleanPlans
 from admin.control.backups.erasures.holders import Holders
 from admin.control.backups.erasures.records import ErasureRecords
 from admin.control.backups.exports.jobs import ExportJobs
-from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
 from admin.control.backups.imports.jobs import ImportJobs
 from admin.control.backups.loads import Loads
@@ -18,6 +17,7 @@ from admin.control.backups.past.moments import Moments
 from admin.control.backups.publisher import Publisher
 from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
 from admin.control.backups.restore_jobs import RestoreJobs
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.backups.strong_tables.periods import RecoveryPeriods
 from admin.control.backups.strong_tables.staging import Staging
 from admin.control.backups.sweeper import Sweeper
@@ -32,7 +32,7 @@ class Backups(Feature):
     """One admin's components for backups.
 
     Attributes:
-        home: Where the cluster writes.
+        store_prefix: Where the cluster writes.
         deletes: Deletes objects from the store.
         publisher: Reads back what partitions archive, and writes their progress.
         reconciler: Keeps archives going.
@@ -57,14 +57,16 @@ class Backups(Feature):
         """Assemble the components. The keyword arguments are the admin's options."""
         catalog, client, platform = context.catalog, context.client, context.platform
         region, account_id, wall_clock = context.region, context.account_id, platform.wall_clock
-        self.home = home = Home(platform.archive_store, region, lambda: client.cluster_id)
-        self.deletes = Deletes(home, platform.now, platform.registry)
-        self.publisher = Publisher(home, self.deletes, wall_clock)
+        self.store_prefix = prefix = StorePrefix(
+            platform.archive_store, region, lambda: client.cluster_id
+        )
+        self.deletes = Deletes(prefix, platform.now, platform.registry)
+        self.publisher = Publisher(prefix, self.deletes, wall_clock)
         self.reconciler = ArchiveReconciler(
             catalog,
             client,
             partitions,
-            home,
+            prefix,
             self.publisher,
             survey,
             wall_clock,
@@ -72,9 +74,9 @@ class Backups(Feature):
             interval_s,
             platform.registry,
         )
-        self.cuts = Cuts(catalog.view, self.reconciler, home, wall_clock)
-        self.erasures = ErasureRecords(catalog, home)
-        self.holders = Holders(catalog.view, self.cuts, home, wall_clock)
+        self.cuts = Cuts(catalog.view, self.reconciler, prefix, wall_clock)
+        self.erasures = ErasureRecords(catalog, prefix)
+        self.holders = Holders(catalog.view, self.cuts, prefix, wall_clock)
         self.moments = Moments(catalog, self.reconciler, survey, platform.now, wall_clock)
         self.loads = Loads(
             catalog, client, partitions, wall_clock, on_demand_partitions, split_bytes
@@ -82,8 +84,8 @@ class Backups(Feature):
         self.long_steps = LongSteps()
         self.reconcilers = (
             self.reconciler,
-            Sweeper(catalog, home, self.deletes, context.platform.deletion_clock),
-            OldRecords(catalog, home, context.platform.deletion_clock),
+            Sweeper(catalog, prefix, self.deletes, context.platform.deletion_clock),
+            OldRecords(catalog, prefix, context.platform.deletion_clock),
             self.erasures,
         )
         staging = None
@@ -91,9 +93,9 @@ class Backups(Feature):
             staging = Staging(catalog, context.stretch, region, wall_clock)
             periods = RecoveryPeriods(catalog, context.stretch, region, wall_clock)
             self.reconcilers = (*self.reconcilers, periods, staging)
-        clean_plans = CleanPlans(self.cuts, home, self.long_steps)
+        clean_plans = CleanPlans(self.cuts, prefix, self.long_steps)
         self._backups = BackupJobs(
-            catalog, partitions, self.reconciler, self.cuts, clean_plans, home, wall_clock
+            catalog, partitions, self.reconciler, self.cuts, clean_plans, prefix, wall_clock
         )
         self._restores = RestoreJobs(
             catalog,
@@ -113,13 +115,13 @@ class Backups(Feature):
             catalog,
             self.loads,
             steps,
-            ErrorLists(home),
+            ErrorLists(prefix),
             platform,
             region=region,
             account_id=account_id,
         )
         self._bulk_puts = BulkPutJobs(
-            catalog, self.loads, steps, home, buckets, account_id, platform.now, wall_clock
+            catalog, self.loads, steps, prefix, buckets, account_id, platform.now, wall_clock
         )
 
     def handlers(self) -> dict[JobKind, Handler]:

@@ -8,16 +8,16 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from admin.control.backups.home import Home
 from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import Waits
 from catalog.backups.rows import Moment, Window
 from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
 from catalog.erasures.rows import ErasureRow
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema
 from runtime.archive.erasures import NOTHING_ERASED, Erased, Unknown, merged, read_erasures
-from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress, home_in
+from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress, store_prefix_in
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
 from runtime.archive.losses import shown_time
@@ -79,7 +79,7 @@ class Cuts:
         self,
         view: CatalogView,
         reconciler: ArchiveReconciler,
-        home: Home,
+        prefix: StorePrefix,
         wall_clock: Callable[[], float],
         *,
         knows_erasures: bool = True,
@@ -88,7 +88,7 @@ class Cuts:
         self._view = view
         self._knows_erasures = knows_erasures
         self._reconciler = reconciler
-        self._home = home
+        self._prefix = prefix
         self._wall_clock = wall_clock
         self._chosen: dict[tuple[int, int], int] = {}  # "the latest", by table and time of asking
 
@@ -195,13 +195,13 @@ class Cuts:
         own = self._view.rows(ErasureRow).values() if self._knows_erasures else ()
         from_us = moment.at_us if from_us is None else from_us
         known = [row for row in own if row.table_name in names and row.at_us >= from_us]
-        home, rows = self._home, list(known)
-        places = set() if home.given is None else {(home.folder, name) for name in names}
+        prefix, rows = self._prefix, list(known)
+        places = set() if prefix.given is None else {(prefix.folder, name) for name in names}
         if source := moment.backup or moment.folder:
-            places.add((home_in(source), names[0]))
+            places.add((store_prefix_in(source), names[0]))
         try:
             for folder, name in sorted(places):
-                rows += await read_erasures(home.store, folder, name, from_us, known)
+                rows += await read_erasures(prefix.store, folder, name, from_us, known)
         except Damaged as error:
             raise Lost(f"The record of an erasure cannot be read: {error}") from error
         return Erased(merged(rows), schema) if rows else NOTHING_ERASED
@@ -223,7 +223,7 @@ class Cuts:
         Raises:
             Lost: The store no longer has what describes the moment.
         """
-        store = self._home.store
+        store = self._prefix.store
         try:
             if moment.backup:
                 return (await read_backup(store, moment.backup)).plan
@@ -239,7 +239,7 @@ class Cuts:
 
     async def _progress(self, moment: Moment) -> Progress | None:
         """Read the progress of a moment's window, extended over the time in which the table was idle."""
-        store, folder = self._home.store, moment.folder
+        store, folder = self._prefix.store, moment.folder
         progress = await read_progress(store, folder, moment.at_us)
         if progress is None or progress.latest_us >= moment.at_us:
             return progress
@@ -318,7 +318,7 @@ class Cuts:
         reader, period = self._reader(until, plan, None), (since_us, until.at_us)
         try:
             found = await read_versions(
-                self._home.store, reader, plan.pieces[0], key, period, _refuse, now
+                self._prefix.store, reader, plan.pieces[0], key, period, _refuse, now
             )
         except Damaged as error:
             raise Lost(str(error)) from error
@@ -385,7 +385,7 @@ class Cuts:
         if on_loss is not None:
             for loss in plan.losses:
                 on_loss(loss)
-        return PlanReader(self._home.store, plan, tell, throttle, ranges)
+        return PlanReader(self._prefix.store, plan, tell, throttle, ranges)
 
 
 async def sorted_out(

@@ -7,7 +7,7 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from runtime.objects.store import StoreError
 
 log = logging.getLogger(__name__)
@@ -20,9 +20,11 @@ PAUSE_S: Final = 600.0
 class Deletes:
     """Deletes in the cluster's store, and counts the failures."""
 
-    def __init__(self, home: Home, now: Callable[[], float], registry: CollectorRegistry) -> None:
+    def __init__(
+        self, prefix: StorePrefix, now: Callable[[], float], registry: CollectorRegistry
+    ) -> None:
         """Create; `now` is monotonic seconds."""
-        self._home = home
+        self._prefix = prefix
         self._now = now
         self._paused_until = now()
         self._failures = Counter(
@@ -36,7 +38,7 @@ class Deletes:
         if not keys:
             return
         try:
-            await self._home.store.delete(keys)
+            await self._prefix.store.delete(keys)
         except StoreError:
             self._failures.inc()
             raise
@@ -47,7 +49,7 @@ class Deletes:
             return
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                await self._home.store.delete(keys)
+                await self._prefix.store.delete(keys)
         except (StoreError, TimeoutError) as error:
             self._failures.inc()
             self._paused_until = self._now() + PAUSE_S

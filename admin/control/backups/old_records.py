@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from admin.control.backups.bulk_puts.notes import Notes, noted_operations
-from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.bucket_jobs import RECORD_LIFE_MS, RECORDS_BYTES_MAX, RECORDS_MAX
@@ -33,12 +33,12 @@ class OldRecords(Reconciler):
     name = "old_records"
 
     def __init__(
-        self, catalog: CatalogClient, home: Home, deletion_clock: Callable[[], float]
+        self, catalog: CatalogClient, prefix: StorePrefix, deletion_clock: Callable[[], float]
     ) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._deletion_clock = deletion_clock
-        self._home = home
+        self._prefix = prefix
 
     async def reconcile(self) -> None:
         """Remove the records that have expired."""
@@ -55,16 +55,16 @@ class OldRecords(Reconciler):
         with suppress(StoreUnavailable):
             for row in _over(view.rows(ImportRow).values(), now_ms):
                 if row.status == "FAILED":
-                    await ErrorLists(self._home).delete(row.import_id)
+                    await ErrorLists(self._prefix).delete(row.import_id)
                 due.append(row)
         for at in range(0, len(due), ROWS_PER_WRITE):
             await self._catalog.write([remove(row) for row in due[at : at + ROWS_PER_WRITE]])
 
     async def _sweep_notes(self) -> None:
-        for operation_id in await noted_operations(self._home):
+        for operation_id in await noted_operations(self._prefix):
             row = await self._catalog.fetch(BulkRow, operation_id)
             if row is None or row.ended_ms:
-                await Notes(self._home, operation_id).delete()
+                await Notes(self._prefix, operation_id).delete()
 
 
 def _over(rows: Iterable[_RecordT], now_ms: int) -> list[_RecordT]:

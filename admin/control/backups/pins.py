@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.rows import BackupRow
 from runtime.archive.formats import BaseName, Damaged, Plan, SegmentName, backup_key
 from runtime.archive.listing import read_backup
@@ -55,17 +55,17 @@ class Pins:
 
 
 class Manifests:
-    """The manifests in the cluster's home. Calls raise `StoreError` when the store fails."""
+    """The manifests under the cluster's store prefix. Calls raise `StoreError` when the store fails."""
 
-    def __init__(self, home: Home) -> None:
-        self._home = home
+    def __init__(self, prefix: StorePrefix) -> None:
+        self._prefix = prefix
         self._strays: dict[str, int | None] = {}  # those without a row, and their tables' ids
 
     async def find_strays(self, rows: Iterable[BackupRow]) -> None:
         """Find the manifests that the catalog does not know."""
-        store, known = self._home.store, {row.manifest for row in rows}
+        store, known = self._prefix.store, {row.manifest for row in rows}
         strays: dict[str, int | None] = {}
-        async for listed in store.objects(backup_key(self._home.folder, "")):
+        async for listed in store.objects(backup_key(self._prefix.folder, "")):
             key = listed.key
             if key not in known:
                 strays[key] = self._strays.get(key)
@@ -85,5 +85,5 @@ class Manifests:
         pins = Pins()
         for key in sorted(keys):
             with suppress(NoSuchObject):
-                pins.add((await read_backup(self._home.store, key)).plan)
+                pins.add((await read_backup(self._prefix.store, key)).plan)
         return pins

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from admin.control.backups.deletes import Deletes
-from admin.control.backups.home import Home
 from admin.control.backups.progress import has_lost_split, progress_of
 from admin.control.backups.read_back import read_back
+from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.rows import ArchiveRow, Window
 from catalog.json_rows import table_text
 from catalog.tables.table_descriptions import TableDescription
@@ -100,8 +100,10 @@ class Publisher:
         unreadable: The ids of the tables whose last read-back failed. An outage of the store does not count.
     """
 
-    def __init__(self, home: Home, deletes: Deletes, wall_clock: Callable[[], float]) -> None:
-        self._home = home
+    def __init__(
+        self, prefix: StorePrefix, deletes: Deletes, wall_clock: Callable[[], float]
+    ) -> None:
+        self._prefix = prefix
         self._deletes = deletes
         self._wall_clock = wall_clock
         self._publishing = asyncio.Semaphore(PUBLISHING_MAX)
@@ -129,7 +131,7 @@ class Publisher:
         self._missing_since.pop(table.table_id, None)
         try:
             async with asyncio.timeout(STORE_TIMEOUT_S):
-                await self._home.store.put(
+                await self._prefix.store.put(
                     sentinel_key(table.archive), encode_document(table.archive)
                 )
         except (StoreError, TimeoutError) as error:
@@ -185,13 +187,13 @@ class Publisher:
                 is_due |= progress.latest_us - told_us >= IDLE_AGE_US_MAX
         if self._has_shared and not self._known:
             self._has_shared = False
-            await self._deletes.discard([idle_key(self._home.folder)])
+            await self._deletes.discard([idle_key(self._prefix.folder)])
         if not is_due:
             return
         try:
             async with asyncio.timeout(STORE_TIMEOUT_S):
                 data = encode_document(IdleWindows([window for _, window in idle]))
-                await self._home.store.put(idle_key(self._home.folder), data)
+                await self._prefix.store.put(idle_key(self._prefix.folder), data)
         except (StoreError, TimeoutError) as error:
             reason = str(error) or NO_ANSWER
             log.warning("the times of idle tables are not written", extra={"reason": reason})
@@ -202,7 +204,7 @@ class Publisher:
 
     async def _load(self, table: TableDescription, row: ArchiveRow | None) -> _Known:
         """Return what is known of the table's window. Each round checks that the store still has its progress."""
-        store, folder = self._home.store, table.archive
+        store, folder = self._prefix.store, table.archive
         known = self._known.get(table.table_id)
         if known is not None and known.folder == folder:
             try:
@@ -221,7 +223,7 @@ class Publisher:
 
     async def _replace_sentinel(self, folder: str) -> bool:
         """Write a window's sentinel if it is missing; returns whether it was."""
-        store, key = self._home.store, sentinel_key(folder)
+        store, key = self._prefix.store, sentinel_key(folder)
         if [each async for each in store.objects(key)]:
             return False
         await store.put(key, encode_document(folder))
@@ -244,7 +246,7 @@ class Publisher:
                     if away:
                         raise StoreUnavailable(str(away[0]))
                     async with asyncio.timeout(READ_BACK_TIMEOUT_S):
-                        store = self._home.store
+                        store = self._prefix.store
                         await read_back(store, group, report.archived, report.segment, before)
                 except TimeoutError:
                     failures[group] = StoreUnavailable(NO_ANSWER)
@@ -298,7 +300,7 @@ class Publisher:
             or progress.latest_us - stored.latest_us >= PROGRESS_AGE_US_MAX
         ):
             key = progress_key(known.folder, progress)
-            await self._home.store.put(key, encode_document(progress))
+            await self._prefix.store.put(key, encode_document(progress))
             known.stored, known.keys = progress, sorted({*known.keys, key})
         known.progress = progress
 
@@ -311,8 +313,10 @@ class Publisher:
         earliest_us = row.windows[0].earliest_us
         listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us, row.spoiled
         if listed != known.listed:
-            key = listed_key(self._home.folder, table.name, table.uuid)
-            await self._home.store.put(key, encode_document(ListedArchive(row, table_text(table))))
+            key = listed_key(self._prefix.folder, table.name, table.uuid)
+            await self._prefix.store.put(
+                key, encode_document(ListedArchive(row, table_text(table)))
+            )
             known.listed = listed
 
 

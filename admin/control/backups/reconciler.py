@@ -18,8 +18,8 @@ from typing import Final, Protocol
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
 from admin.control.backups.future_stamps import spoiled_after_round
-from admin.control.backups.home import Home
 from admin.control.backups.publisher import Publisher, window_of
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
@@ -34,7 +34,7 @@ from catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
 from catalog.strong_tables.quarantine import why_unconfirmed
 from catalog.tables.table_descriptions import TableDescription
 from proto.wire.archive_messages import ArchiveReport, Watermark
-from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
+from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_under_prefix, table_folder
 from runtime.archive.rounds import Rounds, newest_us
 from runtime.cluster.catalog import (
     CatalogClient,
@@ -110,7 +110,7 @@ class ArchiveReconciler(Reconciler):
         catalog: CatalogClient,
         client: ClusterClient,
         partitions: PartitionLifecycle,
-        home: Home,
+        prefix: StorePrefix,
         publisher: Publisher,
         survey: Watermarks,
         wall_clock: Callable[[], float],
@@ -124,7 +124,7 @@ class ArchiveReconciler(Reconciler):
             catalog: Says which tables are to be archived.
             client: Reaches the partitions.
             partitions: Sends them their rules.
-            home: Where the cluster writes.
+            prefix: Where the cluster writes.
             publisher: Writes the progress there.
             survey: Gives the watermarks of global tables.
             wall_clock: Unix seconds.
@@ -136,7 +136,7 @@ class ArchiveReconciler(Reconciler):
         self._catalog = catalog
         self._client = client
         self._partitions = partitions
-        self._home = home
+        self._prefix = prefix
         self._publisher = publisher
         self._survey = survey
         self._wall_clock = wall_clock
@@ -351,7 +351,7 @@ class ArchiveReconciler(Reconciler):
             raise NotYet(refusal)
         folder = row.windows[-1].folder if row is not None and row.windows else ""
         if table.archive and table.archive == folder:
-            if is_at_home(folder, self._client.cluster_id):
+            if is_under_prefix(folder, self._client.cluster_id):
                 return table
             return await self._open_window(table, "the cluster has a new identity")
         # While the table's row lacks the folder, its partitions do not record.
@@ -360,12 +360,12 @@ class ArchiveReconciler(Reconciler):
 
     async def _open_window(self, table: TableDescription, reason: str) -> TableDescription:
         row = self._row(table.table_id)
-        refusal = why_no_archives(self._catalog.view.current_nodes()) or self._home.why_not
+        refusal = why_no_archives(self._catalog.view.current_nodes()) or self._prefix.why_not
         if refusal:
             await self._change_row(table.table_id, lambda row: replace(row, trouble=refusal))
             raise NotYet(refusal)
         name = self._random_bytes(6).hex() + SENTINEL_SUFFIX
-        folder = f"{table_folder(self._home.folder, table.uuid)}/{name}"
+        folder = f"{table_folder(self._prefix.folder, table.uuid)}/{name}"
         window = Window(folder, secret=table.key_schema.secret)
         if row is None:
             write = insert(ArchiveRow(table.table_id, table.name, table.uuid, windows=(window,)))
@@ -449,11 +449,11 @@ class ArchiveReconciler(Reconciler):
     ) -> ArchiveRow | None:
         """Record which times are spoiled, before a round offers any of them. Return the table's row."""
         row = self._row(table_id)
-        if row is None or not row.period_days or self._home.why_not:
+        if row is None or not row.period_days or self._prefix.why_not:
             return row
         now_us = int(self._wall_clock() * 1_000_000)
         try:
-            spoiled = await spoiled_after_round(self._home.store, row, reports, now_us)
+            spoiled = await spoiled_after_round(self._prefix.store, row, reports, now_us)
         except StoreError as error:
             raise Waits(str(error)) from error
         if spoiled == row.spoiled:

@@ -12,9 +12,9 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.deletes import Deletes
-from admin.control.backups.home import Home
 from admin.control.backups.pins import Manifests, Pins
 from admin.control.backups.publisher import PROGRESS_KEPT
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.jobs import READS_ARCHIVE
@@ -57,16 +57,16 @@ class Sweeper(Reconciler):
     def __init__(
         self,
         catalog: CatalogClient,
-        home: Home,
+        prefix: StorePrefix,
         deletes: Deletes,
         deletion_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[SOON_S])
         self._catalog = catalog
-        self._home = home
+        self._prefix = prefix
         self._deletes = deletes
         self._deletion_clock = deletion_clock
-        self._manifests = Manifests(home)
+        self._manifests = Manifests(prefix)
         # When each table was last swept, and its period and backups then.
         self._swept: dict[int, tuple[int, object]] = {}
 
@@ -104,7 +104,7 @@ class Sweeper(Reconciler):
                 expired = replace(backup, status="DELETED", version=backup.version + 1)
                 await self._catalog.write([update(expired)])
         due = self._due(now_ms)
-        if self._home.given is None:
+        if self._prefix.given is None:
             # A region needs no store to set recovery of a strong table. Such a row never has a window.
             for row in [each for each in view.rows(ArchiveRow).values() if not each.windows]:
                 due.pop(row.table_id, None)
@@ -153,12 +153,12 @@ class Sweeper(Reconciler):
 
     async def _sweep(self, table_id: int, now_ms: int) -> bool:
         """Delete what is due of one table; returns whether that could be done now."""
-        view, store = self._catalog.view, self._home.store
+        view, store = self._catalog.view, self._prefix.store
         row = view.rows(ArchiveRow).get(row_name(table_id))
         if self._is_in_use(table_id):
             return False
         # Folders before the row: a window that is opened in between is then in the row, or not listed.
-        prefix = "" if row is None else f"{table_folder(self._home.folder, row.table_uuid)}/"
+        prefix = "" if row is None else f"{table_folder(self._prefix.folder, row.table_uuid)}/"
         folders = [prefix + name for name in await store.folders(prefix)] if prefix else []
         if row is not None:
             row = await self._narrow(row, now_ms)
@@ -168,13 +168,13 @@ class Sweeper(Reconciler):
         if self._is_in_use(table_id):
             return False
         await self._deletes.delete(
-            [backup_key(self._home.folder, each.backup_id) for each in deleted]
+            [backup_key(self._prefix.folder, each.backup_id) for each in deleted]
         )
         if row is not None:
             # Readers without the catalog need the old table's listing until its successor's is written.
             if not row.period_days and not has_only_inherited(self._successor(row)):
                 await self._deletes.delete(
-                    [listed_key(self._home.folder, row.table_name, row.table_uuid)]
+                    [listed_key(self._prefix.folder, row.table_name, row.table_uuid)]
                 )
             await self._delete_unneeded(row, folders, now_ms)
         for each in deleted:
@@ -244,12 +244,12 @@ class Sweeper(Reconciler):
 
         A catalog that was set back does not know the later windows, which may have the only copy of lost writes.
         """
-        keys = await progress_keys(self._home.store, folder) if row.period_days else []
+        keys = await progress_keys(self._prefix.store, folder) if row.period_days else []
         return any(progress_closed_us(key) >= kept_from_ms(row, now_ms) * 1000 for key in keys)
 
     async def _unneeded(self, folder: str, window: Window | None) -> AsyncIterator[str]:
         """The objects of a window that none of its times needs. A base copy's manifest comes before its parts."""
-        store = self._home.store
+        store = self._prefix.store
         if window is None:
             async for listed in store.objects(f"{folder}/"):
                 yield listed.key
@@ -274,10 +274,10 @@ class Sweeper(Reconciler):
 
     async def _first_needed(self, window: Window) -> dict[int, BaseName]:
         """Return the oldest base copy that the window needs, by group. Groups left out keep everything."""
-        progress = await read_progress(self._home.store, window.folder, window.latest_us)
+        progress = await read_progress(self._prefix.store, window.folder, window.latest_us)
         if progress is None or not 0 < window.earliest_us <= progress.latest_us:
             return {}
-        reader = WindowReader(self._home.store, window.folder, progress)
+        reader = WindowReader(self._prefix.store, window.folder, progress)
         firsts: dict[int, BaseName] = {}
         whole: set[int] = set()
         for partition in progress.partitions:

@@ -59,10 +59,10 @@ _WATCHED: Final = (
 )
 
 
-async def read_access_copy(store: ObjectStore, home: str) -> AccessCopy | None:
+async def read_access_copy(store: ObjectStore, prefix: str) -> AccessCopy | None:
     """Return a cluster's copy; None if it has written none. Raises `Damaged` or another `StoreError`."""
     try:
-        return await read_object(store, access_key(home), AccessCopy)
+        return await read_object(store, access_key(prefix), AccessCopy)
     except NoSuchObject:
         return None
 
@@ -127,12 +127,12 @@ class AccessCopier(Reconciler):
         context, before, self._has_run = self._context, None, True
         try:
             with suppress(Damaged, KeyMissing):  # a new copy replaces it
-                before = await read_access_copy(context.store, context.home)
+                before = await read_access_copy(context.store, context.store_prefix)
             await self._identities.sync()
             copy = self._present(() if before is None else before.tables)
             self.schedule.pause(PAUSE_S_PER_ROW * (len(copy.tables) + len(copy.identities.rows())))
             if before is None or copy != replace(before, written_ms=copy.written_ms):
-                await stored.write(context.store, access_key(context.home), copy)
+                await stored.write(context.store, access_key(context.store_prefix), copy)
             self._reason = ""
         except StoreError as error:
             self.schedule.run_again()

@@ -91,7 +91,7 @@ class BackupJobs:
         if not _NAME.fullmatch(name):
             raise Malformed("a backup's name has 3 to 255 letters, digits, '_', '.' and '-'")
         # Report a wrong store now, not from a job.
-        await context.store.folders(f"{context.home}/clusters/")
+        await context.store.folders(f"{context.store_prefix}/clusters/")
         if reason := why_no_archives(self._catalog.view.current_nodes()) or context.backup_hold():
             raise Refused(reason)
         rows = await self._catalog.fetch_all(ClusterBackupRow)
@@ -108,7 +108,7 @@ class BackupJobs:
             context.new_id(),
             name,
             now_ms,
-            context.home,
+            context.store_prefix,
             sequence=sequence,
             retention_ms=retention_ms,
         )
@@ -171,7 +171,7 @@ class BackupJobs:
         if await anext(aiter(self._context.store.objects(row.manifest)), None):
             raise Refused(f"the store has the system backup {named}, which stays until it expires")
         shown = ClusterBackupRow(
-            named, row.name, row.created_ms, self._context.home, status="DELETING"
+            named, row.name, row.created_ms, self._context.store_prefix, status="DELETING"
         )
         return [update(replace(row, status="DELETED", version=row.version + 1))], shown
 
@@ -201,7 +201,7 @@ class BackupJobs:
             await self._catalog.write([remove(job), *([unchanged(row)] if row else [])])
             return None
         try:
-            if row.status == "CREATING" and row.home != self._context.home:
+            if row.status == "CREATING" and row.home != self._context.store_prefix:
                 raise Damaged("the cluster has got a new identity meanwhile; run it again")
             if row.status != "CREATING":
                 await self._clear(row, job)
@@ -277,7 +277,7 @@ class BackupJobs:
         if any(part.status == "CREATING" for part in parts.values()):
             raise Waits("backups of tables are being made")
         copy = await stored.read(
-            context.store, stored.copy_key(context.home, row), stored.CatalogCopy
+            context.store, stored.copy_key(context.store_prefix, row), stored.CatalogCopy
         )
         gone = []
         for saved in copy.tables:
@@ -310,7 +310,7 @@ class BackupJobs:
             sum(part.size_bytes for part in parts.values()),
         )
         await stored.write(
-            context.store, stored.manifest_key(context.home, row.backup_id), manifest
+            context.store, stored.manifest_key(context.store_prefix, row.backup_id), manifest
         )
         await self._catalog.write([update(done)])
 
@@ -321,13 +321,13 @@ class BackupJobs:
         await self._write_each(
             row, [[_deletion(each)] for each in parts if each.status == "CREATING"]
         )
-        store, home = self._context.store, self._context.home
-        await store.delete([stored.manifest_key(home, row.backup_id)])
+        store, prefix = self._context.store, self._context.store_prefix
+        await store.delete([stored.manifest_key(prefix, row.backup_id)])
         await self._write_each(
             row, [[_deletion(part)] for part in parts_of(self._catalog.view, row)]
         )
         await store.delete(
-            [each.key async for each in store.objects(stored.folder_of(home, row.backup_id))]
+            [each.key async for each in store.objects(stored.folder_of(prefix, row.backup_id))]
         )
         await self._catalog.write(
             [remove(job), remove(row) if row.status == "DELETING" else unchanged(row)]

@@ -35,7 +35,7 @@ class Holdings:
     """What can be restored of one cluster: this one by its catalog, another by the store alone.
 
     Attributes:
-        home: Its folder in the store.
+        store_prefix: Its folder in the store.
         is_own: Whether it is this cluster.
         archives: Its tables with recovery on.
         backups: Its AVAILABLE backups, including the parts of cluster backups.
@@ -44,7 +44,7 @@ class Holdings:
         incomplete: The ids of the cluster backups of which the manifest of a table could not be read.
     """
 
-    home: str
+    store_prefix: str
     is_own: bool
     archives: tuple[Archived, ...] = ()
     backups: tuple[BackupRow, ...] = ()
@@ -106,7 +106,9 @@ def named_backup(holdings: Holdings, named: str, table_name: str = "") -> Source
         if word in (row.backup_id, row.name, row.cluster_backup or None)
     ]
     if not found:
-        raise NotFound(f"cluster {holdings.home} has no finished backup {named}{_unread(holdings)}")
+        raise NotFound(
+            f"cluster {holdings.store_prefix} has no finished backup {named}{_unread(holdings)}"
+        )
     matching = [row for row in found if table_name in ("", row.table_name)]
     if not matching:
         has = some(row.table_name for row in found)
@@ -124,7 +126,7 @@ def point_in_time(holdings: Holdings, table_name: str, at_ms: int, now_ms: int) 
         ids = some(row.backup_id for row in holdings.backups if row.table_name == table_name)
         hint = f"; --backup takes its backups: {ids}" if ids else ", and no backup of it"
         raise NotFound(
-            f"cluster {holdings.home} has no table {table_name} with recovery on{hint}{_unread(holdings)}"
+            f"cluster {holdings.store_prefix} has no table {table_name} with recovery on{hint}{_unread(holdings)}"
         )
     archived = max(found, key=lambda each: each.row.table_id)
     row, table = archived

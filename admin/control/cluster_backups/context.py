@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from catalog.backups.arns import new_id
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from catalog.stored_rows import row_key
-from runtime.archive.formats import home_of
+from runtime.archive.formats import store_prefix_of
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteOutcomeUnknown
 from runtime.cluster.groups import GroupClient
 from runtime.cluster.stretch import StretchConnection
@@ -61,11 +61,11 @@ class BackupContext:
         return self.archive_store
 
     @property
-    def home(self) -> str:
+    def store_prefix(self) -> str:
         """This cluster's folder in the store. Raises `CatalogUnavailable` while that is unknown."""
         if not self.cluster_id():
             raise CatalogUnavailable("no storage node has answered yet")
-        return home_of(self.region, self.cluster_id())
+        return store_prefix_of(self.region, self.cluster_id())
 
     def now_ms(self) -> int:
         """The wall clock in Unix milliseconds."""

@@ -89,9 +89,11 @@ class Copier:
                 without_code.append(user.label)
                 omissions.append(Omission(user.kind, user.name, reason))
         if dashboards:
-            await stored.write(context.store, stored.dashboards_key(context.home, row), dashboards)
+            await stored.write(
+                context.store, stored.dashboards_key(context.store_prefix, row), dashboards
+            )
         copy = replace(copy, without_code=tuple(without_code))
-        await stored.write(context.store, stored.copy_key(context.home, row), copy)
+        await stored.write(context.store, stored.copy_key(context.store_prefix, row), copy)
         return replace(row, omissions=kept([*row.omissions, *omissions]))
 
     def _copy(self, parts: Mapping[str, TableRow]) -> stored.CatalogCopy:
@@ -161,7 +163,7 @@ class Copier:
             if code.zip_id not in zip_ids(zip_users(self._catalog.view)):
                 raise Waits("the code of a function has just been replaced or deleted")
             return "its code is damaged; upload it again"
-        key = stored.code_key(context.home, row.backup_id, code.zip_id)
+        key = stored.code_key(context.store_prefix, row.backup_id, code.zip_id)
         await stored.write(context.store, key, data)
         return ""
 

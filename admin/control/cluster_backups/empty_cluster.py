@@ -20,7 +20,7 @@ from catalog.identities.directory import Directory
 from catalog.kms.rows import KmsKey, master_key_ids
 from catalog.stored_rows import row_key
 from runtime.access.secret_cipher import SecretCipher
-from runtime.archive.formats import home_in, kms_copy_key
+from runtime.archive.formats import kms_copy_key, store_prefix_in
 from runtime.archive.listing import read_object
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import EncryptedStore
@@ -63,9 +63,13 @@ class EmptyCluster:
         # The store decrypts with the keys, and the keys are read from the store.
         keys.store = store = own.with_keys(keys, self._note_object)
         self.context = replace(context, archive_store=store)
-        home = replace(tables.home, given=store)
+        prefix = replace(tables.store_prefix, given=store)
         self.cuts = Cuts(
-            context.catalog.view, tables.reconciler, home, context.wall_clock, knows_erasures=False
+            context.catalog.view,
+            tables.reconciler,
+            prefix,
+            context.wall_clock,
+            knows_erasures=False,
         )
 
     def target(self, region: str, account_id: str) -> Target:
@@ -95,7 +99,7 @@ class EmptyCluster:
         return used
 
     def _note_object(self, name: str, master_key_id: str) -> None:
-        if name.startswith(kms_copy_key(home_in(name))):
+        if name.startswith(kms_copy_key(store_prefix_in(name))):
             self._kms_copies.add(name)
         if master_key_id:
             self._note(master_key_id, name)

@@ -52,10 +52,10 @@ async def read_restorable_copy(store: ObjectStore, backup: ClusterBackupRow) -> 
     return replace(copy, kms=replace(copy.kms, keys=keys))
 
 
-async def read_key_copies(store: ObjectStore, home: str, remarks: Remarks) -> list[KmsKey]:
+async def read_key_copies(store: ObjectStore, prefix: str, remarks: Remarks) -> list[KmsKey]:
     """Return a cluster's KMS keys as it has last copied them. Raises `Refused` or `StoreError`."""
     keys = []
-    async for listed in store.objects(kms_copy_key(home)):
+    async for listed in store.objects(kms_copy_key(prefix)):
         try:
             keys.append(await read_object(store, listed.key, KmsKey))
         except NoSuchObject:

@@ -16,7 +16,7 @@ from admin.control.cluster_backups.context import BackupContext, Malformed, Refu
 from admin.control.cluster_backups.drafting import Drafter, Request
 from admin.control.cluster_backups.holdings import (
     find_cluster_backup,
-    find_home,
+    find_store_prefix,
     holdings_for,
     holdings_of,
     parts_of_copy,
@@ -125,7 +125,7 @@ class Planner:
             if request.backup or request.at_ms
             else "its latest time"
         )
-        of = "" if holdings.is_own else f" of cluster {holdings.home}"
+        of = "" if holdings.is_own else f" of cluster {holdings.store_prefix}"
         what = f"table {request.table_name}{of} at {when} as {name}"
         if (running := await self._running(what, request)) is not None:
             return running
@@ -148,11 +148,11 @@ class Planner:
         remarks = Remarks(request.accepts_loss)
         if not (request.backup or request.at_ms):
             # Such an object may be about a later time, or about a later table of this name.
-            ours = source.table.uuid, listed_key(holdings.home, request.table_name)
+            ours = source.table.uuid, listed_key(holdings.store_prefix, request.table_name)
             for problem in holdings.problems:
                 if any(each in problem for each in ours):
                     remarks.damage(Omission("object", "", problem))
-        origin = replace(origin, access=await self._access_copy(holdings.home, remarks))
+        origin = replace(origin, access=await self._access_copy(holdings.store_prefix, remarks))
         target = await self._target()
         drafter = Drafter(context, self._secret_cipher, target, origin, remarks)
         plan = await drafter.table(source, name, request)
@@ -196,15 +196,19 @@ class Planner:
     ) -> tuple[str, Origin, list[Source]]:
         """Return what is restored of a cluster backup: in words, where from, and its tables."""
         context = self._context
-        home, row = await find_cluster_backup(context, request.backup, request.cluster)
+        prefix, row = await find_cluster_backup(context, request.backup, request.cluster)
         copy = await read_restorable_copy(context.store, row)
-        sources, lost = await parts_of_copy(context, home, copy)
+        sources, lost = await parts_of_copy(context, prefix, copy)
         remarks.omissions += row.left_out
         for name, reason in lost.items():
             remarks.damage(Omission(TABLE, name, reason))
-        what = f"cluster backup {row.name} of {home} at {time_text(row.at_us // 1000)}"
-        access = await self._access_copy(home, remarks)
-        return what, Origin(Holdings(home, home == context.home), row, copy, access), sources
+        what = f"cluster backup {row.name} of {prefix} at {time_text(row.at_us // 1000)}"
+        access = await self._access_copy(prefix, remarks)
+        return (
+            what,
+            Origin(Holdings(prefix, prefix == context.store_prefix), row, copy, access),
+            sources,
+        )
 
     async def _newest_state(
         self, request: admin_pb2.RestoreClusterRequest, remarks: Remarks
@@ -213,7 +217,7 @@ class Planner:
         context = self._context
         if not request.cluster:
             raise Malformed("name a cluster backup, or the cluster whose tables are to be restored")
-        holdings = await holdings_of(context, await find_home(context, request.cluster))
+        holdings = await holdings_of(context, await find_store_prefix(context, request.cluster))
         sources, whole, notes, omissions = choice.salvage(holdings, request.at_ms * 1000)
         remarks.notes += notes
         remarks.omissions += omissions
@@ -221,7 +225,7 @@ class Planner:
         for problem in holdings.problems:
             remarks.damage(Omission("object", "", problem))
         when = time_text(request.at_ms) if request.at_ms else "its latest time"
-        what = f"cluster {holdings.home} at {when}"
+        what = f"cluster {holdings.store_prefix} at {when}"
         origin = await self._newest_origin(holdings, whole, request.at_ms, remarks)
         assert origin.copy is not None
         if not (sources or whole or origin.is_latest or origin.copy.kms.keys):
@@ -250,8 +254,8 @@ class Planner:
             except Damaged as error:
                 remarks.damage(Omission("cluster backup", whole.name, str(error)))
                 whole = None
-        access = await self._access_copy(holdings.home, remarks)
-        keys = await read_key_copies(context.store, holdings.home, remarks)
+        access = await self._access_copy(holdings.store_prefix, remarks)
+        keys = await read_key_copies(context.store, holdings.store_prefix, remarks)
         if copy is None:
             copy = empty_copy(context.account_id if access is None else access.account_id)
             if (
@@ -271,9 +275,9 @@ class Planner:
             remarks.omissions.append(_WITHOUT_CLUSTER_BACKUP)
         return Origin(holdings, whole, with_keys(copy, keys), access, is_latest)
 
-    async def _access_copy(self, home: str, remarks: Remarks) -> AccessCopy | None:
+    async def _access_copy(self, prefix: str, remarks: Remarks) -> AccessCopy | None:
         try:
-            return await read_access_copy(self._context.store, home)
+            return await read_access_copy(self._context.store, prefix)
         except Damaged as error:
             remarks.damage(Omission("latest identities and policies", "", str(error)))
             return None
@@ -414,7 +418,9 @@ class Planner:
             omissions=plan.omissions,
         )
         if not request.is_dry_run:
-            await stored.write(context.store, stored.plan_key(context.home, order.restore_id), plan)
+            await stored.write(
+                context.store, stored.plan_key(context.store_prefix, order.restore_id), plan
+            )
             job = RESTORE_ORDER.new(
                 (order.restore_id,), "", 0, now_ms, {"restore_id": order.restore_id}
             )

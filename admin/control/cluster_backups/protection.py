@@ -23,7 +23,9 @@ def is_in_use(target: Target, origin: Origin) -> bool:
     # A copy of a cluster has that one's rows, and a region gets the rows of strong tables by itself.
     return (
         origin.holdings.is_own
-        or any(row.home == origin.holdings.home for row in view.rows(ClusterBackupRow).values())
+        or any(
+            row.home == origin.holdings.store_prefix for row in view.rows(ClusterBackupRow).values()
+        )
         or bool(view.rows(RestoreOrderRow) or saved_identities(target.directory, None).rows())
         or not all(table.is_remote for table in users_tables(view.tables.values()))
     )
@@ -57,7 +59,9 @@ async def _is_encrypted(context: BackupContext, origin: Origin, plan: RestorePla
     assert isinstance(store, EncryptedStore), "admins reach the store through their keys"
     for planned in (each for each in plan.tables if not each.is_replica):
         table = table_of_text(planned.source)
-        key = planned.moment.backup or listed_key(origin.holdings.home, table.name, table.uuid)
+        key = planned.moment.backup or listed_key(
+            origin.holdings.store_prefix, table.name, table.uuid
+        )
         with suppress(NoSuchObject):
             return bool(await store.needed_keys(key) - {PLAIN})
     return False

@@ -165,7 +165,7 @@ class RestoreJobs:
 
     async def _plan(self, order: RestoreOrderRow) -> RestorePlan:
         if order.restore_id not in self._plans:
-            key = stored.plan_key(self._context.home, order.restore_id)
+            key = stored.plan_key(self._context.store_prefix, order.restore_id)
             self._plans[order.restore_id] = await stored.read(self._context.store, key, RestorePlan)
         return self._plans[order.restore_id]
 
@@ -178,7 +178,7 @@ class RestoreJobs:
     async def _close(self, job: JobRow) -> None:
         restore_id = str(job.args["restore_id"])
         self._plans.pop(restore_id, None)
-        await self._deletes.discard([stored.plan_key(self._context.home, restore_id)])
+        await self._deletes.discard([stored.plan_key(self._context.store_prefix, restore_id)])
         orders = sorted(self._catalog.view.rows(RestoreOrderRow).items())
         ended = [order for _, order in orders if order.status != "IN_PROGRESS"]
         await self._catalog.write([remove(job), *map(remove, ended[:-ORDERS_KEPT])])

@@ -9,12 +9,12 @@ import grpc
 from admin.control.cluster_backups import listings
 from admin.control.cluster_backups.composition import ClusterBackups
 from admin.control.cluster_backups.context import Malformed, NotFound, Refused
-from admin.control.cluster_backups.holdings import find_home, holdings_of
+from admin.control.cluster_backups.holdings import find_store_prefix, holdings_of
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from proto import admin_pb2
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.archive.formats import Damaged
-from runtime.archive.listing import homes
+from runtime.archive.listing import store_prefixes
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from runtime.history.table import HistoryUnavailable
 from runtime.objects.store import StoreError
@@ -97,16 +97,16 @@ class BackupMethods:
 
     async def _all(self, cluster: str) -> admin_pb2.BackupListing:
         context = self.cluster_backups.context
-        home = await find_home(context, cluster)
-        if home == context.home:
+        prefix = await find_store_prefix(context, cluster)
+        if prefix == context.store_prefix:
             await context.catalog.catch_up()
             listing = listings.own_listing(context.catalog.view, context.now_ms())
         else:
-            listing = listings.foreign_listing(await holdings_of(context, home), context.now_ms())
-        listing.cluster = home
+            listing = listings.foreign_listing(await holdings_of(context, prefix), context.now_ms())
+        listing.cluster = prefix
         try:
             listing.other_clusters.extend(
-                each for each in await homes(context.store) if each != home
+                each for each in await store_prefixes(context.store) if each != prefix
             )
         except (StoreError, Refused) as error:  # this is when the rest is needed most
             listing.problems.append(f"the store cannot be read: {error}")

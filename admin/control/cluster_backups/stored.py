@@ -1,12 +1,12 @@
 """The objects of cluster backups and of restores. Each is encoded with a format version
 (`runtime.archive.formats`).
 
-    <home>/access                              AccessCopy             rewritten when it would differ
-    <home>/clusters/<id>/code/<zip id>         bytes                  the zip file of a function or a layer
-    <home>/clusters/<id>/dashboards-<moment>   list[SavedDashboard]   only if there are any
-    <home>/clusters/<id>/catalog-<moment>      CatalogCopy            written when the moment is chosen
-    <home>/clusters/<id>/manifest              ClusterManifest        written last: without it there is no backup
-    <home>/clusters/restores/<id>              RestorePlan            there while the restore runs
+    <prefix>/access                              AccessCopy             rewritten when it would differ
+    <prefix>/clusters/<id>/code/<zip id>         bytes                  the zip file of a function or a layer
+    <prefix>/clusters/<id>/dashboards-<moment>   list[SavedDashboard]   only if there are any
+    <prefix>/clusters/<id>/catalog-<moment>      CatalogCopy            written when the moment is chosen
+    <prefix>/clusters/<id>/manifest              ClusterManifest        written last: without it there is no backup
+    <prefix>/clusters/restores/<id>              RestorePlan            there while the restore runs
 
 The copy has the moment in its key, so an admin that has lost its lease cannot overwrite the one that counts. The
 names of fields are stored. A new field needs a default.
@@ -218,34 +218,34 @@ class RestorePlan:
         return [each.source for each in self.tables]
 
 
-def folder_of(home: str, backup_id: str) -> str:
+def folder_of(prefix: str, backup_id: str) -> str:
     """The key prefix of a cluster backup's objects."""
-    return f"{home}/clusters/{backup_id}/"
+    return f"{prefix}/clusters/{backup_id}/"
 
 
-def manifest_key(home: str, backup_id: str) -> str:
+def manifest_key(prefix: str, backup_id: str) -> str:
     """The key of a `ClusterManifest`."""
-    return f"{folder_of(home, backup_id)}manifest"
+    return f"{folder_of(prefix, backup_id)}manifest"
 
 
-def copy_key(home: str, row: ClusterBackupRow) -> str:
+def copy_key(prefix: str, row: ClusterBackupRow) -> str:
     """The key of a `CatalogCopy`."""
-    return f"{folder_of(home, row.backup_id)}catalog-{row.at_us}"
+    return f"{folder_of(prefix, row.backup_id)}catalog-{row.at_us}"
 
 
-def dashboards_key(home: str, row: ClusterBackupRow) -> str:
+def dashboards_key(prefix: str, row: ClusterBackupRow) -> str:
     """The key of a backup's dashboards."""
-    return f"{folder_of(home, row.backup_id)}dashboards-{row.at_us}"
+    return f"{folder_of(prefix, row.backup_id)}dashboards-{row.at_us}"
 
 
-def code_key(home: str, backup_id: str, zip_id: str) -> str:
+def code_key(prefix: str, backup_id: str, zip_id: str) -> str:
     """The key of a function's zip file. An id always names the same file."""
-    return f"{folder_of(home, backup_id)}code/{zip_id}"
+    return f"{folder_of(prefix, backup_id)}code/{zip_id}"
 
 
-def plan_key(home: str, restore_id: str) -> str:
+def plan_key(prefix: str, restore_id: str) -> str:
     """The key of a `RestorePlan`."""
-    return f"{home}/clusters/{_PLANS}/{restore_id}"
+    return f"{prefix}/clusters/{_PLANS}/{restore_id}"
 
 
 async def write(store: ObjectStore, key: str, value: object) -> None:
@@ -261,22 +261,22 @@ async def read(store: ObjectStore, key: str, kind: type[_T]) -> _T:
         raise Damaged(f"{key} is missing") from None
 
 
-async def read_copy(store: ObjectStore, home: str, backup_id: str) -> CatalogCopy:
+async def read_copy(store: ObjectStore, prefix: str, backup_id: str) -> CatalogCopy:
     """Read the copy of a finished cluster backup, with only the tables that the backup has. Raises as `read`."""
-    manifest = await read(store, manifest_key(home, backup_id), ClusterManifest)
-    copy = await read(store, copy_key(home, manifest.row), CatalogCopy)
+    manifest = await read(store, manifest_key(prefix, backup_id), ClusterManifest)
+    copy = await read(store, copy_key(prefix, manifest.row), CatalogCopy)
     kept = set(manifest.backup_ids)
     return replace(copy, tables=tuple(each for each in copy.tables if each.backup_id in kept))
 
 
-async def manifests(store: ObjectStore, home: str) -> tuple[list[ClusterManifest], list[str]]:
-    """Return a home's finished cluster backups, the oldest first, and what is wrong with unreadable ones."""
+async def manifests(store: ObjectStore, prefix: str) -> tuple[list[ClusterManifest], list[str]]:
+    """Return a cluster's finished cluster backups, the oldest first, and what is wrong with unreadable ones."""
     found, problems = [], []
-    for name in await store.folders(f"{home}/clusters/"):
+    for name in await store.folders(f"{prefix}/clusters/"):
         if name == _PLANS:
             continue
         try:
-            found.append(await read_object(store, manifest_key(home, name), ClusterManifest))
+            found.append(await read_object(store, manifest_key(prefix, name), ClusterManifest))
         except NoSuchObject:
             continue  # it is being made, or deleted
         except (Damaged, KeyMissing) as error:

@@ -27,7 +27,7 @@ class Unusable(Exception):
 
 
 class KeyChooser:
-    """Chooses keys for the tables of the cluster in `home`.
+    """Chooses keys for the tables of the cluster in `store_prefix`.
 
     It judges them as the target will have them, once the restore has added the KMS keys in `coming`. With
     `without_keys` the operator has accepted that a table whose key stays behind gets the managed key.
@@ -37,13 +37,13 @@ class KeyChooser:
         self,
         context: BackupContext,
         target: Target,
-        home: str,
+        prefix: str,
         coming: SavedKms,
         *,
         without_keys: bool = False,
     ) -> None:
         self._without_keys = without_keys
-        self._home = home
+        self._prefix = prefix
         self._context = context
         self._target = target
         there = target.table_keys.directory()
@@ -84,13 +84,13 @@ class KeyChooser:
         try:
             return await self._usable(key, source.table.name)
         except Unusable as error:
-            found = await keyed_object(self._context.store, self._home, source.table.uuid)
+            found = await keyed_object(self._context.store, self._prefix, source.table.uuid)
             if found is not None:
                 return await self._key_of(found, source.table.name)
             if isinstance(error.__cause__, KeyServiceAway):
                 raise  # nothing says that the key is retired
             # The table has no items. Its own cluster has retired the key, whereas another may just lack it.
-            is_foreign = self._home != self._context.home
+            is_foreign = self._prefix != self._context.store_prefix
             if is_foreign and _is_left_behind(key, self._directory.keys):
                 return self._in_place_of(key)
             return self._managed

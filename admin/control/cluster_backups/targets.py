@@ -37,7 +37,7 @@ class Origin:
     @property
     def region(self) -> str:
         """The region of that cluster."""
-        return self.holdings.home.partition("/")[0]
+        return self.holdings.store_prefix.partition("/")[0]
 
 
 @dataclass(frozen=True, slots=True)

@@ -108,7 +108,7 @@ class VerificationSchedule(Reconciler):
         if self._task is not None and self._task.done():
             ended, self._task = self._task, None
             ended.result()
-        if self._task is None and self._every_s and not self._tables.home.why_not:
+        if self._task is None and self._every_s and not self._tables.store_prefix.why_not:
             due = due_subjects(offered, rows, self._every_s, self._context.now_ms())
             if due:
                 self._task = asyncio.create_task(self._verify_each(due))

@@ -34,7 +34,7 @@ from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
 from catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from runtime.access.secret_cipher import SecretCipher, own_keys
-from runtime.archive.formats import Damaged, ListedArchive, home_in, listed_key
+from runtime.archive.formats import Damaged, ListedArchive, listed_key, store_prefix_in
 from runtime.archive.reading import Throttle
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, WritePlan, insert, update
 from runtime.encryption.objects import KeyMissing
@@ -75,8 +75,10 @@ class Verifier:
         offered = subjects(catalog.view) if holdings.is_own else {}
         is_named = request.target or request.at_ms
         if holdings.problems and not is_named:
-            yield admin_pb2.Verified(backup_name=holdings.home, problems=holdings.problems)
-        if problems := await self._problems_of_copies(holdings.home, with_keys=not is_named):
+            yield admin_pb2.Verified(backup_name=holdings.store_prefix, problems=holdings.problems)
+        if problems := await self._problems_of_copies(
+            holdings.store_prefix, with_keys=not is_named
+        ):
             yield admin_pb2.Verified(problems=problems)
         results = self._read_named(holdings, request) if is_named else self._read_all(holdings)
         async for subject, found in results:
@@ -86,13 +88,13 @@ class Verifier:
             elif is_named:
                 raise NotFound(f"{title_of(subject)} was deleted while it was being read")
 
-    async def _problems_of_copies(self, home: str, *, with_keys: bool) -> list[str]:
+    async def _problems_of_copies(self, prefix: str, *, with_keys: bool) -> list[str]:
         """Read the copy of identities and policies, as every restore does, and those of KMS keys."""
         store, remarks = self._empty_cluster().context.store, Remarks(accepts_loss=True)
         try:
-            await read_access_copy(store, home)
+            await read_access_copy(store, prefix)
             if with_keys:
-                await read_key_copies(store, home, remarks)
+                await read_key_copies(store, prefix, remarks)
         except (Damaged, KeyMissing) as error:
             return [_problem(error)]
         return [each.text for each in remarks.omissions]
@@ -102,7 +104,7 @@ class Verifier:
     ) -> bool:
         """Whether a subject is gone: from the store if it is another cluster's, else from those once `offered`."""
         if not holdings.is_own:
-            return not await is_listed(self._context, holdings.home, subject)
+            return not await is_listed(self._context, holdings.store_prefix, subject)
         catalog, key = self._context.catalog, subject_key(subject)
         if key not in offered:
             return False
@@ -146,7 +148,7 @@ class Verifier:
 
     async def problems_of(self, subject: Subject, throttle: Throttle) -> Sequence[str]:
         """Read one subject of this cluster, a cluster backup without its tables' items. Raises as `verify`."""
-        holdings = Holdings(self._context.home, is_own=True)
+        holdings = Holdings(self._context.store_prefix, is_own=True)
         if isinstance(subject, ClusterBackupRow):
             found, _ = await self._try_cluster(subject, self._empty_cluster())
             return _problems_of_whole(subject, found)
@@ -292,13 +294,13 @@ class Verifier:
         """Do what the restore of one table would do."""
         empty, remarks, table = self._empty_cluster(), Remarks(), source.table
         found = await self._read_items(source, empty, throttle)
-        # In a copy of a cluster, a backup can lie in the original's home.
-        home = home_in(source.moment.backup or source.moment.folder)
-        origin = Origin(Holdings(home, is_own=False))
+        # In a copy of a cluster, a backup can lie under the original's store prefix.
+        prefix = store_prefix_in(source.moment.backup or source.moment.folder)
+        origin = Origin(Holdings(prefix, is_own=False))
         target = empty.target(origin.region, self._context.account_id)
         try:
             if source.backup is None and holdings.is_own:
-                await _find_archive(empty.context.store, home, table)
+                await _find_archive(empty.context.store, prefix, table)
             if not found.problems:
                 drafter = Drafter(empty.context, self._secret_cipher, target, origin, remarks)
                 # The items were read with the store's copy of a built-in key, and any key can take its place.
@@ -346,9 +348,9 @@ class Verifier:
         return found
 
 
-async def _find_archive(store: ObjectStore, home: str, table: TableDescription) -> None:
+async def _find_archive(store: ObjectStore, prefix: str, table: TableDescription) -> None:
     """Read the object by which a cluster without this catalog finds a table's archive. Raises `Damaged`."""
-    await stored.read(store, listed_key(home, table.name, table.uuid), ListedArchive)
+    await stored.read(store, listed_key(prefix, table.name, table.uuid), ListedArchive)
 
 
 def _problem(error: Exception) -> str:

@@ -21,24 +21,24 @@ _DENY_READS: Final = (
 
 
 async def hand_over_stream(
-    around: Surroundings, home: TableDescription, stretch: TableDescription | None, now_ms: int
+    around: Surroundings, own: TableDescription, stretch: TableDescription | None, now_ms: int
 ) -> tuple[TableDescription, list[RowWrite]]:
-    """End the home's stream in a conversion, and begin its successor, with its view, tags and policy.
+    """End a region's stream in its conversion, and begin its successor, with its view, tags and policy.
 
     The streams get their final statuses from the job `apply_rules`, which the caller inserts.
 
     Args:
-        around: Its regional cluster is the home's.
-        home: The next version of the home's row: it has just become remote, or has just lost `strong`.
+        around: Its regional cluster is the converting one.
+        own: The next version of the region's row: it has just become remote, or has just lost `strong`.
         stretch: The stretch row, which has passed `with_successor` if the table has become strong.
         now_ms: Wall clock.
 
     Returns:
-        The row to write in place of `home`, and the writes that go with it.
+        The row to write in place of `own`, and the writes that go with it.
     """
-    changed = relabelled(home, stretch, now_ms)
+    changed = relabelled(own, stretch, now_ms)
     catalog, region = around.regional.catalog, around.regional.name
-    return changed, await succeed_stream(catalog, home, changed, region, around.account_id, now_ms)
+    return changed, await succeed_stream(catalog, own, changed, region, around.account_id, now_ms)
 
 
 async def succeed_stream(

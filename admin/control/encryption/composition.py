@@ -6,7 +6,7 @@ from typing import Any, Final
 import grpc
 from prometheus_client import Gauge
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.encryption.account.accountant import Accountant
 from admin.control.encryption.account.history import KeyHistoryReconciler
 from admin.control.encryption.kms_copies import KmsCopies
@@ -56,7 +56,7 @@ class EncryptionFeature(Feature):
         master_key_place: str,
         check_interval_s: float,
         grace_s: float,
-        trusted_home: str,
+        trusted_prefixes: str,
     ) -> None:
         catalog, platform = context.catalog, context.platform
         self._catalog, self._secret_cipher, self._master_key_place = (
@@ -70,27 +70,27 @@ class EncryptionFeature(Feature):
             catalog, secret_cipher, platform, options, context.region, context.account_id
         )
         suspicion = ForgeryCheck(
-            catalog.view, lambda: context.client.cluster_id, platform.now, trusted_home
+            catalog.view, lambda: context.client.cluster_id, platform.now, trusted_prefixes
         )
         store_keys = CatalogStoreKeys(
             catalog.view, secret_cipher, self.table_keys, platform, suspicion
         )
         self.store = store_keys.store
-        home = Home(self.store, context.region, lambda: context.client.cluster_id)
+        prefix = StorePrefix(self.store, context.region, lambda: context.client.cluster_id)
         self._reconciler = reconciler = EncryptionReconciler(
             context,
             secret_cipher,
             self.table_keys,
             store_keys,
-            home,
+            prefix,
             check_interval_s=check_interval_s,
             grace_s=grace_s,
         )
-        self.accountant = Accountant(context, secret_cipher, self.store, trusted_home)
+        self.accountant = Accountant(context, secret_cipher, self.store, trusted_prefixes)
         self.reconcilers = (
             reconciler,
-            KmsCopies(catalog, home, platform.deletion_clock),
-            KeyHistoryReconciler(catalog, secret_cipher, home),
+            KmsCopies(catalog, prefix, platform.deletion_clock),
+            KeyHistoryReconciler(catalog, secret_cipher, prefix),
         )
         states = reconciler.checks.states.values()
         Gauge(

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.rows import ArchiveRow
@@ -38,11 +38,11 @@ class KmsCopies(Reconciler):
     name = "copies of KMS keys"
 
     def __init__(
-        self, catalog: CatalogClient, home: Home, deletion_clock: Callable[[], float]
+        self, catalog: CatalogClient, prefix: StorePrefix, deletion_clock: Callable[[], float]
     ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
         self._catalog = catalog
-        self._view, self._home, self._deletion_clock = catalog.view, home, deletion_clock
+        self._view, self._prefix, self._deletion_clock = catalog.view, prefix, deletion_clock
         # The copies in the store by key id: what this admin has written there, with its ETag, or else None.
         self._copies: dict[str, tuple[KmsKey, str] | None] = {}
         catalog.watch(KmsKey, self.schedule.wake)
@@ -59,7 +59,7 @@ class KmsCopies(Reconciler):
     async def reconcile(self) -> None:
         """Bring the copies up to date."""
         try:
-            if (self._copies or self._view.rows(KmsKey)) and self._home.given is not None:
+            if (self._copies or self._view.rows(KmsKey)) and self._prefix.given is not None:
                 await self._update()
         except StoreError as error:
             self.schedule.run_again()
@@ -67,7 +67,7 @@ class KmsCopies(Reconciler):
 
     async def _update(self) -> None:
         """Write each copy that is missing or outdated, and delete those of deleted keys."""
-        view, store, prefix = self._view, self._home.store, kms_copy_key(self._home.folder)
+        view, store, prefix = self._view, self._prefix.store, kms_copy_key(self._prefix.folder)
         # The store may have been exchanged, or an empty mount point may have taken the last writes.
         written, keys = self._copies, view.rows(KmsKey)
         etags = await self._etags(prefix)
@@ -95,7 +95,7 @@ class KmsCopies(Reconciler):
 
     async def _etags(self, prefix: str) -> dict[str, str]:
         """Return the ETags of the objects whose keys begin with a prefix, by the rest of their keys."""
-        listing = self._home.store.objects(prefix)
+        listing = self._prefix.store.objects(prefix)
         return {each.key.removeprefix(prefix): each.etag async for each in listing}
 
 

@@ -15,7 +15,7 @@ from admin.control.cluster_backups.stored import manifest_key
 from catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.cluster_backups.wording import some
-from runtime.archive.formats import home_in, table_folder
+from runtime.archive.formats import store_prefix_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import NoSuchFolder, ObjectStore, StoreUnavailable
 
@@ -68,7 +68,7 @@ def _of_backups(view: CatalogView) -> Iterator[Landmark]:
             yield Landmark(row.created_ms, name, row.manifest, table_id=row.table_id)
             if (archive := view.rows(ArchiveRow).get(row_name(row.table_id))) is not None:
                 # The manifest lies outside the table's folder, so a pass over that folder needs its own landmark.
-                folder = table_folder(home_in(row.manifest), archive.table_uuid)
+                folder = table_folder(store_prefix_in(row.manifest), archive.table_uuid)
                 yield Landmark(row.created_ms, name, f"{folder}/", table_id=row.table_id)
 
 

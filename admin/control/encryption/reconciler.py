@@ -85,7 +85,7 @@ from typing import Final
 
 import msgspec
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.encryption.catalog_copies import lagging_catalog_nodes
 from admin.control.encryption.key_checks import KeyChecks, KeyedTable, is_wrapped_by
 from admin.control.encryption.states import (
@@ -93,7 +93,7 @@ from admin.control.encryption.states import (
     encryption_row,
     encryption_state,
 )
-from admin.control.encryption.store_conversion import WHOLE_HOME, StoreConversion, Sweep
+from admin.control.encryption.store_conversion import WHOLE_PREFIX, StoreConversion, Sweep
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
 from admin.control.reconcilers import Reconciler
@@ -143,7 +143,7 @@ class EncryptionReconciler(Reconciler):
         secret_cipher: SecretCipher,
         table_keys: TableKeys,
         store_keys: CatalogStoreKeys,
-        home: Home,
+        prefix: StorePrefix,
         *,
         check_interval_s: float,
         grace_s: float,
@@ -152,7 +152,7 @@ class EncryptionReconciler(Reconciler):
             lambda: min(INTERVAL_S, self.checks.interval_s), retry_s=RETRY_S, settle_s=0.0
         )
         self.supplied_tables: set[int] = set()
-        self._context, self._secret_cipher, self._home = context, secret_cipher, home
+        self._context, self._secret_cipher, self._prefix = context, secret_cipher, prefix
         self._catalog, self._view = context.catalog, context.catalog.view
         self.checks = KeyChecks(
             context.catalog,
@@ -165,7 +165,7 @@ class EncryptionReconciler(Reconciler):
         )
         # This reconciler converts the store through `store_keys`, so that cannot be given the callback earlier.
         store_keys.held_secret = self.checks.held_secret
-        self._conversion = StoreConversion(store_keys.store, home, self._view, self.schedule.wake)
+        self._conversion = StoreConversion(store_keys.store, prefix, self._view, self.schedule.wake)
         # The sweeps of the backup store that the present run has asked for. All others are cancelled at its end.
         self._swept: list[int] = []
         # By table id, the keys with which this admin has last marked the table as settled, or found it so.
@@ -423,7 +423,7 @@ class EncryptionReconciler(Reconciler):
     def _sweep(self, target: object, table: TableKeysRow | None = None) -> Sweep:
         """Start or continue the sweep of a table's objects, or without a table of all the cluster's objects."""
         assert table is None or not table.is_settled, "a settled table's objects are converted"
-        self._swept.append(WHOLE_HOME if table is None else table.table_id)
+        self._swept.append(WHOLE_PREFIX if table is None else table.table_id)
         return self._conversion.sweep(target, table)
 
     async def _publish_status(self, table: KeyedTable, refusal: str) -> None:
@@ -526,7 +526,7 @@ class EncryptionReconciler(Reconciler):
         all_sign = all(disk.signs for disk in row.disks.values())
         row = replace(row, refuses_unsigned=row.refuses_unsigned and all_sign)
         given = {each.key_id for each in self._secret_cipher.master_keys()}
-        has_store = self._home.given is not None
+        has_store = self._prefix.given is not None
         # The last sweep had to skip objects under master keys that the admin lacked. If it has been given one of
         # those since, another sweep is due.
         is_swept = row.store_key_id == master_key_id and given.isdisjoint(row.lacking_key_ids)

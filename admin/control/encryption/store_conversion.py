@@ -1,6 +1,7 @@
 """Rewrites the objects of the backup store under the keys that they would get now, in background tasks.
 
-A *sweep* lists one folder and converts each object in it. The folder is a table's, or the cluster's whole *home*.
+A *sweep* lists one folder and converts each object in it. The folder is a table's, or the cluster's whole *store
+prefix*.
 
     blocked   there is no store to work on; `note` says why, and each call of `sweep` tries again
     running   `task` makes passes over the folder, and retries every failure of the store
@@ -22,7 +23,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.encryption.landmarks import (
     Landmark,
     Lookout,
@@ -31,7 +32,7 @@ from admin.control.encryption.landmarks import (
     unmet,
 )
 from catalog.kms.encryption_rows import TableKeysRow
-from runtime.archive.formats import Damaged, is_at_home, table_folder
+from runtime.archive.formats import Damaged, is_under_prefix, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.objects import EncryptedStore, KeyMissing
 from runtime.objects.store import NoSuchObject, StoreError
@@ -44,7 +45,7 @@ RETRY_S: Final = 5.0
 """Seconds before a sweep goes on after a failure of the store. It retries without limit, so it must not spin."""
 COUNT_STEP: Final = 1000
 """Progress is reported in steps of this many objects, because each new figure is a write to the catalog."""
-WHOLE_HOME: Final = 0
+WHOLE_PREFIX: Final = 0
 """Stands for a table's id in the sweep of all the cluster's objects. No table that is archived has this id."""
 
 
@@ -72,11 +73,11 @@ class StoreConversion:
     def __init__(
         self,
         store: EncryptedStore | None,
-        home: Home,
+        prefix: StorePrefix,
         view: CatalogView,
         on_done: Callable[[], None],
     ) -> None:
-        self._store, self._home, self._view, self._on_done = store, home, view, on_done
+        self._store, self._prefix, self._view, self._on_done = store, prefix, view, on_done
         self._sweeps: dict[int, Sweep] = {}  # by table id
         self._turns = asyncio.Semaphore(OBJECTS_AT_ONCE)
 
@@ -86,23 +87,23 @@ class StoreConversion:
         return next((each.note for each in self._sweeps.values() if each.note), "")
 
     def sweep(self, target: object, table: TableKeysRow | None = None) -> Sweep:
-        """Return the sweep of a table's folder, or without a table of the whole home. Begin it if need be.
+        """Return the sweep of a table's folder, or without a table of the whole store prefix. Begin it if need be.
 
         The caller must know that no writer uses an older key any more. A sweep that is done is returned once; the
         next call begins another.
         """
-        table_id = WHOLE_HOME if table is None else table.table_id
+        table_id = WHOLE_PREFIX if table is None else table.table_id
         sweep = self._sweeps.get(table_id)
         if sweep is None or sweep.target != target or sweep.task is None:
             self.keep_only(self._sweeps.keys() - {table_id})
             sweep = self._sweeps[table_id] = Sweep(target)
             if self._store is None and not self._landmarks(table_id):
                 sweep.is_done = True
-            elif self._store is None or self._home.why_not:
-                sweep.note = self._home.why_not
+            elif self._store is None or self._prefix.why_not:
+                sweep.note = self._prefix.why_not
             else:
-                home = self._home.folder
-                folder = home if table is None else table_folder(home, table.table_uuid)
+                prefix = self._prefix.folder
+                folder = prefix if table is None else table_folder(prefix, table.table_uuid)
                 sweep.task = asyncio.create_task(self._run(self._store, folder, sweep, table_id))
         if sweep.is_done:
             assert sweep.task is None or sweep.task.done(), "a sweep that is done converts nothing"
@@ -118,14 +119,15 @@ class StoreConversion:
     def _landmarks(self, table_id: int) -> list[Landmark]:
         """Return the landmarks that a sweep must meet.
 
-        A cluster that was copied from another also lists backups in that one's home, which no sweep visits.
+        A cluster that was copied from another also lists backups under that one's store prefix, which no sweep
+        visits.
         """
-        cluster_id = self._home.cluster_id()
+        cluster_id = self._prefix.cluster_id()
         return [
             each
             for each in landmarks(self._view)
-            if table_id in (WHOLE_HOME, each.table_id)
-            and (not cluster_id or is_at_home(each.place, cluster_id))
+            if table_id in (WHOLE_PREFIX, each.table_id)
+            and (not cluster_id or is_under_prefix(each.place, cluster_id))
         ]
 
     async def _run(self, store: EncryptedStore, folder: str, sweep: Sweep, table_id: int) -> None:
@@ -135,7 +137,7 @@ class StoreConversion:
             try:
                 # Asking first is cheap, and spares a pass over everything that could not count.
                 await lookout.require(lookout.expected())
-                await self._pass(store, folder, sweep, lookout, is_table=table_id != WHOLE_HOME)
+                await self._pass(store, folder, sweep, lookout, is_table=table_id != WHOLE_PREFIX)
                 inside = (each for each in lookout.expected() if each.place.startswith(folder))
                 if missing := unmet(inside, lookout.first_keys):
                     raise StoreLacks(missing)
@@ -205,5 +207,5 @@ class StoreConversion:
                 sweep.lacking_key_ids.add(error.master_key_id)
             elif is_table:
                 # The object's KMS key is refused. The table's own sweep waits for that key, whereas the sweep
-                # of the whole home skips the object: one locked table must not hold everything up.
+                # of the whole store prefix skips the object: one locked table must not hold everything up.
                 raise

@@ -22,7 +22,7 @@ from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.rows import BACKUP_STORE, SettingRow
-from runtime.archive.formats import is_at_home
+from runtime.archive.formats import is_under_prefix
 from runtime.archive.identity import (
     MARKER_TEXT,
     MARKERS,
@@ -163,7 +163,7 @@ class StoreKeeper(Reconciler):
         return [
             each
             for each in landmarks(self._catalog.view)
-            if not cluster_id or is_at_home(each.place, cluster_id)
+            if not cluster_id or is_under_prefix(each.place, cluster_id)
         ]
 
     async def _note(self, noted: NotedStore) -> None:

@@ -6,7 +6,7 @@ table's own partitions are repaired until their rows go. They can wait for weeks
 region or a transaction, and meanwhile they hold the only copies of some writes.
 
 The partitions that a conversion loads are repaired and split once they are open. Those that a strong table has left
-in its home region are repaired for the sake of their stream, but not split.
+in its source region are repaired for the sake of their stream, but not split.
 """
 
 from catalog.job_kinds import DELETE_TABLE, Step

@@ -38,9 +38,9 @@ async def foreign_backup(arn: Arn, call: Call) -> Source:
     """
     text = arn_text(arn, call)
     missing = backup_not_found(text)
-    async with _homes(arn.region, call, missing) as (store, homes):
-        for home in homes:
-            key = backup_key(home, arn.id)
+    async with _store_prefixes(arn.region, call, missing) as (store, prefixes):
+        for prefix in prefixes:
+            key = backup_key(prefix, arn.id)
             with suppress(NoSuchObject):
                 backup = named_backup((await listing.read_backup(store, key)).row, arn, call)
                 moment = Moment(0, backup.at_us, backup=key)
@@ -62,18 +62,19 @@ async def foreign_past(named: SourceTable, at_ms: int | None, call: Call) -> Sou
     stretch = call.services.stretch
     if stretch and named.region in replica_regions(stretch.catalog.view.tables.get(named.name)):
         raise _is_strong(named)
-    async with _homes(named.region, call, no_such_table(named.name)) as (store, homes):
+    async with _store_prefixes(named.region, call, no_such_table(named.name)) as (store, prefixes):
         damage: list[str] = []
         found = [
             each
-            for home in homes
-            for each in await listing.archives(store, home, damage.append, named.name)
+            for prefix in prefixes
+            for each in await listing.archives(store, prefix, damage.append, named.name)
         ]
         if damage and (at_ms is None or not found):
             raise Damaged(damage[0])  # the latest time of the rest may lack writes
     if not found:
         raise await _why_no_archive(named, call)
-    # A region that was made anew has several homes. The table that was archived last is the one that has the name.
+    # A region that was made anew has several store prefixes. The table that was archived last is the one that has
+    # the name.
     now = now_ms(call)
     newest = max(found, key=lambda each: restorable(each.row, now).latest_ms)
     table = table_of_text(newest.table)
@@ -109,23 +110,23 @@ async def _why_no_archive(named: SourceTable, call: Call) -> DynamoDBError:
 
 
 @asynccontextmanager
-async def _homes(
+async def _store_prefixes(
     region: str, call: Call, missing: DynamoDBError
 ) -> AsyncIterator[tuple[ObjectStore, list[str]]]:
-    """The store and a region's homes in it, until the request's deadline. What cannot be read is `missing`."""
+    """The store and a region's prefixes in it, until the request's deadline. What cannot be read is `missing`."""
     store, here = call.services.archive_store, call.services.region
     if store is None:
         raise _because(missing, f"{here} has no backup store")
     try:
         async with asyncio.timeout(max(left_s(call) - HOLD_MARGIN_S, 0.001)):
-            homes = await listing.homes(store, region)
-            if not homes:
+            prefixes = await listing.store_prefixes(store, region)
+            if not prefixes:
                 raise _because(
                     missing,
                     f"the backup store of {here} holds nothing of {region}, "
                     "and a restore to another region needs one store for both",
                 )
-            yield store, homes
+            yield store, prefixes
     except (TimeoutError, StoreUnavailable) as error:
         raise ServiceUnavailableError("The backup store does not answer") from error
     except (StoreError, Damaged) as error:

@@ -3,7 +3,7 @@
 Each writes an object and reads it back, then lists the objects of all, and then deletes its own. The listing shows
 whether they use the same store, which equal flags do not: each host may have a folder of its own at that path.
 
-The objects lie at the top of the store, outside every cluster's home, where nothing else looks.
+The objects lie at the top of the store, outside every cluster's store prefix, where nothing else looks.
 """
 
 import asyncio

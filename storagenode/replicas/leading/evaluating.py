@@ -187,7 +187,7 @@ class Evaluator:
         """Evaluate the part of a JOINT that lies in a partition other than its primary. Raises as `evaluate`."""
         self.depends_on = 0
         effect, rests_on = self._transactions.check(part, step, self._evaluate_actions)
-        if isinstance(effect, Effect) and effect.transaction:  # the part of a token's home
+        if isinstance(effect, Effect) and effect.transaction:  # the part of a token's partition
             self._draft.has_parts = True
         self.depends_on = max(self.depends_on, rests_on)
         return effect

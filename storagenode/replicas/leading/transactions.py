@@ -28,7 +28,6 @@ from proto.wire.messages import (
 )
 from proto.wire.transaction_messages import (
     ABANDONED_S,
-    AT_HOME,
     CANCEL,
     CANCELLED,
     COMMIT,
@@ -40,6 +39,7 @@ from proto.wire.transaction_messages import (
     PART_LOST,
     PREPARE,
     REPEATED,
+    TOKEN_CHECK,
     TRY,
     TransactionAt,
     TransactionOutcome,
@@ -333,8 +333,8 @@ class LeaderTransactions(EntryPart):
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal, int]:
         """What the actions of a step would do now, and the newest proposal that their intents rest on."""
-        if _is_home(request.actions):
-            return self._check_at_home(request.actions[0].key, step)
+        if _is_token_part(request.actions):
+            return self._check_token(request.actions[0].key, step)
         if step.token and (refusal := self._refusal_by_carried_token(request, step)):
             return refusal, 0
         met = 0
@@ -346,8 +346,8 @@ class LeaderTransactions(EntryPart):
                     return _IN_PROGRESS, met
         return evaluate(request.actions, request.local_indexes, False), met
 
-    def _check_at_home(self, key: bytes, step: TransactionStep) -> tuple[Effect | Refusal, int]:
-        """Evaluate the part of a token's home: it remembers a token that is neither used nor reserved."""
+    def _check_token(self, key: bytes, step: TransactionStep) -> tuple[Effect | Refusal, int]:
+        """Evaluate the part of a token's partition: it remembers a token that is neither used nor reserved."""
         self._owner.status.load.count_token(key)
         digest, rests_on = self._remembered(step.token, key)
         if digest is not None:
@@ -355,7 +355,7 @@ class LeaderTransactions(EntryPart):
         holder = self.locked.get(key)
         if holder is not None:
             # Whatever request has reserved the token may still be cancelled, which leaves the token free.
-            # Probe: a token's home refuses a request because another one has reserved the token.
+            # Probe: a token's partition refuses a request because another one has reserved the token.
             return _IN_PROGRESS, self._numbers.get(holder, 0)
         return Effect(results=[_NO_ITEM], transaction=[Remembered(step.token, step.digest, key)]), 0
 
@@ -509,7 +509,7 @@ class LeaderTransactions(EntryPart):
             effect.decided_us = max(step.timestamp, prepared.timestamp + 1)
         if not effect.is_unfinished:
             effect.transaction = [Released(prepared.transaction)]
-            if _is_home(prepared.actions):
+            if _is_token_part(prepared.actions):
                 key = prepared.actions[0].key
                 effect.transaction.append(Remembered(prepared.token, prepared.digest, key))
             if self._may_have_lost(step):
@@ -600,15 +600,15 @@ def _ends(keys: Sequence[bytes]) -> list[bytes]:
     return sorted({min(keys), max(keys)})
 
 
-def _is_home(actions: Sequence[Action]) -> bool:
-    """Return whether these actions are the part of a token's home."""
-    return len(actions) == 1 and actions[0].body == AT_HOME
+def _is_token_part(actions: Sequence[Action]) -> bool:
+    """Return whether these actions are the part of a token's partition."""
+    return len(actions) == 1 and actions[0].body == TOKEN_CHECK
 
 
 def _decided_action(action: Action, after: dict[bytes, tuple[bytes | None, int]]) -> Action:
     """Return the unconditional action that has the outcome of an evaluated one."""
     key = action.key
     if key not in after:
-        return action if action.body == AT_HOME else Action(CHECK, key, b"{}")
+        return action if action.body == TOKEN_CHECK else Action(CHECK, key, b"{}")
     body, size = after[key]
     return Action(DELETE, key, b"{}") if body is None else Action(PUT, key, body, size)

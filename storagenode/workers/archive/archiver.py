@@ -26,7 +26,7 @@ from proto.wire.archive_messages import Archived, ArchiveReport, AskArchive
 from proto.wire.feed_messages import FeedRecord, TableRules
 from proto.wire.link import Link
 from raft.group import GroupId
-from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_at_home
+from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_under_prefix
 from runtime.objects.store import StoreError
 from storagenode.engines.engine import Engine, feed_key
 from storagenode.feed.consumers import Images, Kind
@@ -140,7 +140,7 @@ class Archiver:
             return None
         if replica.feed.repairs.awaits_items:
             return None  # a backup must not take its empty range for the table's
-        if not is_at_home(archived.folder, dependencies.cluster_id()):
+        if not is_under_prefix(archived.folder, dependencies.cluster_id()):
             return None
         archive = self._archives[group] = _Archive(dependencies, replica, archived)
         dependencies.spawn(self._run(archive))

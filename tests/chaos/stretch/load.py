@@ -99,20 +99,20 @@ class Load:
     Attributes:
         probes: They use the first table.
         transactions: They span all tables.
-        home: A region that has the tables. The checks ask it.
+        converting: A region that has the tables. The checks ask it.
     """
 
     def __init__(
-        self, endpoints: Mapping[str, str], home: str, tables: Sequence[str], number: int, seed: int,
+        self, endpoints: Mapping[str, str], converting: str, tables: Sequence[str], number: int, seed: int,
         *, may_be_absent: bool,
     ) -> None:  # fmt: skip
-        """Create the clients of a round; with `may_be_absent`, other regions than `home` may lack the tables."""
-        self.home = home
+        """Create the clients of a round; with `may_be_absent`, all regions but `converting` may lack the tables."""
+        self.converting = converting
         prefix, undone = f"r{number}-", frozenset({ABSENT} if may_be_absent else ())
 
         def endpoint() -> Callable[[], str]:
             spread, main = spread_over(list(endpoints.values())), threading.get_ident()
-            return lambda: endpoints[self.home] if threading.get_ident() == main else spread()
+            return lambda: endpoints[self.converting] if threading.get_ident() == main else spread()
 
         self.probes = Probes(endpoints, tables[0], prefix)
         self._singles = Workload(

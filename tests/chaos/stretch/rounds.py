@@ -170,47 +170,54 @@ class Rounds:
         raise AssertionError("each conversion was over before its fault")
 
     def _convert(self, disturb: Callable[[str], str] | None) -> Round:
-        was_strong, home = len(self._replicas) > 1, self._chance.choice(self._replicas)
+        was_strong, converting = len(self._replicas) > 1, self._chance.choice(self._replicas)
         if was_strong:
-            leaving = [{"Delete": {"RegionName": name}} for name in self._replicas if name != home]
+            leaving = [
+                {"Delete": {"RegionName": name}} for name in self._replicas if name != converting
+            ]
             request: dict[str, Any] = {"TableName": CONVERTED, "ReplicaUpdates": leaving}
             if self._witnesses:
                 request["GlobalTableWitnessUpdates"] = [
                     {"Delete": {"RegionName": self._witnesses[0]}}
                 ]
-            replicas, witnesses = [home], []
+            replicas, witnesses = [converting], []
         else:
-            request = strong_request(CONVERTED, witness=self._chance.random() < 0.3, home=home)
-            replicas = replica_regions(request, home)
+            request = strong_request(
+                CONVERTED, witness=self._chance.random() < 0.3, source=converting
+            )
+            replicas = replica_regions(request, converting)
             witnesses = [region for region in REGIONS if region not in replicas]
-        with self._round([CONVERTED], home, self._replicas, may_be_absent=True) as (played, load):
+        with self._round([CONVERTED], converting, self._replicas, may_be_absent=True) as (
+            played,
+            load,
+        ):
             began = self._strike(load)
-            self._up.clients[home].update_table(**request)
-            fault = disturb(home) if disturb else ""
+            self._up.clients[converting].update_table(**request)
+            fault = disturb(converting) if disturb else ""
             played.was_disturbed = bool(fault)
             self._wait_until_placed(CONVERTED, replicas)
             played.did = (
-                f"made a table {'regional in' if was_strong else 'strong from'} {home}"
+                f"made a table {'regional in' if was_strong else 'strong from'} {converting}"
                 f"{' with a witness' if witnesses else ''} in {time.monotonic() - began:.0f} s{fault}"
             )
             self._wait_until_served(load, replicas)
             if not disturb:
                 played.times_s[TO_REGIONAL if was_strong else TO_STRONG] = (
-                    load.probes.longest_gap_s([home], began)
+                    load.probes.longest_gap_s([converting], began)
                 )
                 failed = Counter(
-                    each.code for each in load.probes.since(home, WRITE, began) if each.code
+                    each.code for each in load.probes.since(converting, WRITE, began) if each.code
                 )
                 played.did += f"; writes failed there: {dict(failed)}" if failed else ""
             self._replicas, self._witnesses = replicas, witnesses
         return played
 
-    def _disturb(self, within_s: float, home: str) -> str:
+    def _disturb(self, within_s: float, converting: str) -> str:
         """Strike a region and say how, unless the conversion is over by then."""
         victim, is_killed = self._chance.choice(REGIONS), self._chance.random() < 0.5
         time.sleep(after_s := self._chance.uniform(0.0, within_s))
         if (
-            self._up.clients[home].describe_table(TableName=CONVERTED)["Table"]["TableStatus"]
+            self._up.clients[converting].describe_table(TableName=CONVERTED)["Table"]["TableStatus"]
             == "ACTIVE"
         ):
             return ""
@@ -249,8 +256,11 @@ class Rounds:
             for name in STEADY:
                 self._wait_until_placed(name, list(REGIONS))
             open_accounts(self._up.endpoints[REGIONS[0]], STEADY)
-        home = self._chance.choice(REGIONS)
-        with self._round(list(STEADY), home, list(REGIONS), may_be_absent=False) as (played, load):
+        converting = self._chance.choice(REGIONS)
+        with self._round(list(STEADY), converting, list(REGIONS), may_be_absent=False) as (
+            played,
+            load,
+        ):
             yield played, load
             self._wait_until_served(load, REGIONS)
         for region in REGIONS:
@@ -260,20 +270,22 @@ class Rounds:
 
     @contextmanager
     def _round(
-        self, tables: list[str], home: str, regions: list[str], *, may_be_absent: bool
+        self, tables: list[str], converting: str, regions: list[str], *, may_be_absent: bool
     ) -> Iterator[tuple[Round, Load]]:
         """Run the block under load, once `regions` serve the tables. Then check what the clients saw."""
         self._number += 1
         played, seed = Round(), self._chance.randrange(1 << 30)
         endpoints = self._up.endpoints
-        with Load(endpoints, home, tables, self._number, seed, may_be_absent=may_be_absent) as load:
+        with Load(
+            endpoints, converting, tables, self._number, seed, may_be_absent=may_be_absent
+        ) as load:
             self._wait_until_served(load, regions)
             yield played, load
         self._up.check_clocks()
         found, played.undecided = load.judge()
         self._written[tables[0]] += load.probes.written
         played.violations += found + missing_writes(
-            endpoints[home], tables[0], self._written[tables[0]]
+            endpoints[converting], tables[0], self._written[tables[0]]
         )
         played.counts = load.counts()
 

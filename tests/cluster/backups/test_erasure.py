@@ -183,6 +183,6 @@ def test_an_erased_tenant_is_nowhere_and_its_neighbours_are_whole(tmp_path, monk
         # A new cluster has only the store.
         east.stop()
         new = started("new", HERE)
-        (home,) = (path.name for path in (store / HERE).iterdir() if (path / "erasures").exists())
-        done(new, "restore", "before", "--from", home)
+        (prefix,) = (path.name for path in (store / HERE).iterdir() if (path / "erasures").exists())
+        done(new, "restore", "before", "--from", prefix)
         assert live(new) == NEIGHBOURS

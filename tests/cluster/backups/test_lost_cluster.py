@@ -70,7 +70,7 @@ def test_keys_and_users_that_are_younger_than_the_daily_backup_come_back(tmp_pat
         key = kms.create_key()["KeyMetadata"]["KeyId"]
         blob = kms.encrypt(KeyId=key, Plaintext=b"secret")["CiphertextBlob"]
         dynamodb.put_item(TableName="orders", Item=KEY | {"card": {"B": blob}})
-        written_ms, home = time.time() * 1000, quorate(old, "backups")["cluster"]
+        written_ms, prefix = time.time() * 1000, quorate(old, "backups")["cluster"]
 
         def is_archived():
             return quorate(old, "backups")["archives"][0]["latest_ms"] > written_ms
@@ -81,7 +81,7 @@ def test_keys_and_users_that_are_younger_than_the_daily_backup_come_back(tmp_pat
             os.kill(process["pid"], signal.SIGKILL)
         old.up_process.kill()
 
-    latest = "restore", "--from", home, "--latest"
+    latest = "restore", "--from", prefix, "--latest"
     with running_cluster(tmp_path / "open", *kept) as unguarded:
         command = [sys.executable, "-m", "admin", *latest, "--data-dir", str(unguarded.data_dir)]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

@@ -214,8 +214,8 @@ def test_without_a_majority_every_transport_is_logged_and_read_and_nothing_marke
         assert (entry["transport"], entry["operation"]) == kind
         assert entry["tables"] == ["items"]
         first = entry["partitions"][0]
-        is_home = (kind[1], first["table"]) == ("TransactWriteItems", TOKENS_TABLE)
-        assert first["group"] == scene.group or is_home
+        is_token_partition = (kind[1], first["table"]) == ("TransactWriteItems", TOKENS_TABLE)
+        assert first["group"] == scene.group or is_token_partition
         assert entry["error"]
         assert entry["attempts"] >= 1
 

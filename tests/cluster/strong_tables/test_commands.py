@@ -178,5 +178,5 @@ def test_an_import_is_refused_a_strong_tables_name_and_its_own_table_can_become_
         start_import("things")
     start_import("imported")
     there.get_waiter("table_exists").wait(TableName="imported", WaiterConfig={"Delay": 1})
-    make_strong(things.clients, "imported", home=THERE)
+    make_strong(things.clients, "imported", source=THERE)
     assert values(things.clients[HERE], "imported") == {"a": "imported"}

@@ -50,7 +50,7 @@ class Operated:
         self.call = database.call
         self.admin = admin
         self.identities = Identities(admin.catalog, admin.secret_cipher, ACCOUNT, os.urandom)
-        self.home = admin.api.cluster_backups.context.home
+        self.store_prefix = admin.api.cluster_backups.context.store_prefix
         self.address = address
         self._target = AdminTarget(address)
         self._thread = thread

@@ -155,8 +155,8 @@ async def test_a_cluster_comes_back_in_another(tmp_path):
     keys.write_text(NEW_KEY + "\n")
     keys.chmod(0o600)
     async with operated(store, "--master-key-file", str(keys)) as new:
-        assert old.home in (await new.done("backups"))["other_clusters"]
-        listed = await new.quorate("backups", "--from", old.home.partition("/")[2][:8])
+        assert old.store_prefix in (await new.done("backups"))["other_clusters"]
+        listed = await new.quorate("backups", "--from", old.store_prefix.partition("/")[2][:8])
         assert made["backup_id"] in listed.out
         assert "no finished cluster backup weekly" in await new.refused("restore", "weekly")
         assert MasterKey.from_text(OLD_KEY).key_id in await new.refused("restore", "nightly")
@@ -241,14 +241,16 @@ async def test_one_table_and_then_a_lost_cluster(tmp_path):
         await old.database.advance(0)
 
     async with operated(tmp_path) as new:
-        ran = await new.quorate("restore", "--from", old.home, "--time", before, "--without-ttl")
+        ran = await new.quorate(
+            "restore", "--from", old.store_prefix, "--time", before, "--without-ttl"
+        )
         assert ran.code == 1
         assert "LEFT OUT: identities, policies" in ran.out  # there is no cluster backup
         assert "left out: time to live of table orders" in ran.out
         assert (await new.keys("orders"), await new.keys("plain")) == (["a", "b"], ["p"])
         orders = new.admin.catalog.view.tables["orders"]
         assert (orders.time_to_live, orders.deletion_protection) == (None, True)
-        await new.done(*restore, "--from", old.home, "--to", "last")
+        await new.done(*restore, "--from", old.store_prefix, "--to", "last")
         assert await new.keys("last") == ["b"]
 
 
@@ -284,10 +286,10 @@ async def test_damage_is_found_told_and_passed_over_only_on_request(tmp_path):
         assert "LOST in hurt" in accepted.out
         assert (await new.keys("hurt"), await new.keys("sound")) == ([], ["a", "b"])
 
-        damage(min(tmp_path.glob(f"{old.home}/backups/*")))
-        for source in (["nightly"], ["--from", old.home, "--latest"]):
+        damage(min(tmp_path.glob(f"{old.store_prefix}/backups/*")))
+        for source in (["nightly"], ["--from", old.store_prefix, "--latest"]):
             assert "--accept-loss restores the rest" in await new.refused("restore", *source)
-        damage(next(tmp_path.glob(f"{old.home}/clusters/*/manifest")))
+        damage(next(tmp_path.glob(f"{old.store_prefix}/clusters/*/manifest")))
         assert "manifest is damaged" in await new.refused("restore", "nightly")
 
 
@@ -298,10 +300,10 @@ async def test_a_missing_manifest_of_a_table_is_not_taken_for_its_deletion(tmp_p
         await old.put("items", "a")
         await old.done("backup", "monday")
         await old.done("backup", "tuesday")
-    newest = max(tmp_path.glob(f"{old.home}/backups/[!.]*"))
+    newest = max(tmp_path.glob(f"{old.store_prefix}/backups/[!.]*"))
     newest.unlink()
     async with operated(tmp_path) as new:
-        latest = ("restore", "--from", old.home, "--latest")
+        latest = ("restore", "--from", old.store_prefix, "--latest")
         assert f"{newest.name} is missing" in await new.refused(*latest)
         await new.done(*latest, "--accept-loss")
         assert await new.keys("items") == ["a"]
@@ -384,8 +386,8 @@ async def test_jobs_go_on_after_every_write_and_when_the_store_is_back(tmp_path)
 
         await old.done("backups", "--delete", "nightly")
         await old.until(lambda view: not view.rows(ClusterBackupRow) and not view.rows(BackupRow))
-        assert not [each async for each in store.objects(f"{old.home}/clusters/")]
-        assert not [each async for each in store.objects(f"{old.home}/backups/")]
+        assert not [each async for each in store.objects(f"{old.store_prefix}/clusters/")]
+        assert not [each async for each in store.objects(f"{old.store_prefix}/backups/")]
         assert "no cluster backup nightly" in await old.refused("backups", "--delete", "nightly")
 
 

@@ -79,7 +79,7 @@ async def test_a_copy_ends_although_no_snapshot_lasts_for_it(monkeypatch, is_wri
             plan = await WindowReader(store, folder, window, one).plan(window.latest_us)
             assert [piece.base for piece in plan.pieces] == [key]
 
-        sweeper = SimpleNamespace(_home=SimpleNamespace(store=store))
+        sweeper = SimpleNamespace(_prefix=SimpleNamespace(store=store))
         only_now = Window(folder, window.latest_us, window.latest_us)
         (oldest,) = (await Sweeper._first_needed(sweeper, only_now)).values()
         assert oldest.key(folder) == bases[0], "a later piece does not supersede an earlier one"

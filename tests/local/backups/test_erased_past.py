@@ -100,7 +100,7 @@ async def from_time(db, at, name):
 async def pinned(db, name):
     admin = admin_of(db)
     (row,) = (each for each in admin.catalog.view.rows(BackupRow).values() if each.name == name)
-    return await pinned_bodies(admin.backups.home.store, row.manifest)
+    return await pinned_bodies(admin.backups.store_prefix.store, row.manifest)
 
 
 def pause(monkeypatch, owner, method):
@@ -361,7 +361,7 @@ async def test_the_archive_holds_nothing_erased_after_its_last_day():
         for _ in range(4):
             await db.advance(10)
         (holder,) = await admin.backups.holders.of(row)
-        store = admin.backups.home.store
+        store = admin.backups.store_prefix.store
         assert PRIVATE.encode() in await all_bodies(store)
         await db.advance(holder.last_ms / 1000 - db.now() + 60)
         for _ in range(2):
@@ -378,13 +378,13 @@ async def test_each_side_gets_back_a_record_that_it_has_lost():
         row, admin = await erase(db), admin_of(db)
         content, key = (
             db.archive_store.content,
-            erasures.erasure_key(admin.backups.home.folder, row),
+            erasures.erasure_key(admin.backups.store_prefix.folder, row),
         )
         for damaged in ({}, {key: b"damaged"}):
             del content[key]
             content.update(damaged)
             await db.advance(3700)
-            assert await erasures.read_erasure(admin.backups.home.store, key) == row
+            assert await erasures.read_erasure(admin.backups.store_prefix.store, key) == row
         await admin.catalog.write([remove(row)])
         await passes_until(db, lambda: list(admin.catalog.view.rows(ErasureRow).values()) == [row])
 
@@ -398,13 +398,13 @@ async def test_a_new_cluster_obeys_the_store_and_keeps_the_record(tmp_path):
         row = await erase(old.database)
     async with operated(tmp_path) as new:
         verified = await new.quorate(
-            "backups", "verify", "before", "--from", old.home.partition("/")[2], "--json"
+            "backups", "verify", "before", "--from", old.store_prefix.partition("/")[2], "--json"
         )
         assert (verified.code, '"item_count": 2' in verified.out) == (0, True), verified
         await new.done("restore", "before")
         assert await values(new.database, "items") == KEPT
         assert list(new.admin.catalog.view.rows(ErasureRow).values()) == [row]
-        copy = tmp_path / erasures.erasure_key(new.home, row)
+        copy = tmp_path / erasures.erasure_key(new.store_prefix, row)
         await passes_until(new.database, copy.exists)
 
 
@@ -419,7 +419,7 @@ async def test_a_record_that_cannot_be_read_fails_a_restore(tmp_path, monkeypatc
             patch.setattr(erasures, "VERSION", 1 + (fault == "newer"))
             row = await erase(old.database)
     if fault == "damaged":
-        (tmp_path / erasures.erasure_key(old.home, row)).write_bytes(b"damaged")
+        (tmp_path / erasures.erasure_key(old.store_prefix, row)).write_bytes(b"damaged")
     async with operated(tmp_path) as new:
         ran = await new.quorate("restore", "before", "--accept-loss")
         assert ran.code == 1
@@ -454,7 +454,7 @@ async def test_a_backups_own_copies_are_under_the_tables_key(monkeypatch):
         await recoverable(db, SSESpecification={"Enabled": True})
         await fill(db)
         await erase(db)
-        arn, store = await back_up(db), admin_of(db).backups.home.store
+        arn, store = await back_up(db), admin_of(db).backups.store_prefix.store
         parts = [key for key in db.archive_store.content if "/copy-" in key and "/parts/" in key]
         assert parts
         assert all([await store.table_key_of(key) for key in parts])

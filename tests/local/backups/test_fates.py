@@ -102,7 +102,7 @@ def seen(tmp_path_factory):
             await old.database.router("us-east-1").write_history()
             found.old = await state_of(old)
             own_store = old.admin.encryption.store
-            found.copy = await stored.read_copy(own_store, old.home, made["backup_id"])
+            found.copy = await stored.read_copy(own_store, old.store_prefix, made["backup_id"])
             async with served(store, world, "--master-key", f"{NEW_KEY} {OLD_KEY}") as new:
                 found.answer = await new.done("restore", "nightly")
                 await new.until(lambda view: not view.jobs)

@@ -163,14 +163,22 @@ async def test_another_cluster_restores_both_sides_with_the_present_policy(tmp_p
         await old.admin.reconcile_now()
     async with operated(tmp_path) as new:
         await new.done(
-            "restore", "--from", old.home, "--table", "items", "--backup", "first", "--to", "early"
+            "restore",
+            "--from",
+            old.store_prefix,
+            "--table",
+            "items",
+            "--backup",
+            "first",
+            "--to",
+            "early",
         )
         assert secret_of(new.database, "early") not in (b"", secret)
         policy = await new.call(
             "GetResourcePolicy", ResourceArn=TABLE_ARN.replace("items", "early")
         )
         assert "UpdateItem" in policy["Policy"]
-        await new.done("restore", "--from", old.home, "--latest")
+        await new.done("restore", "--from", old.store_prefix, "--latest")
         assert secret_of(new.database, "items") == secret
         for name in ("early", "items"):
             await assert_is_whole(new.database, name)

@@ -102,7 +102,7 @@ async def test_verification_names_objects_under_an_older_key_and_remembers_no_ke
         await new.admin.secret_cipher.prepare()
         _, table = await new.done("backups", "verify", "nightly")
         (note,) = table["notes"]
-        assert note.startswith(f"The older master key {OLD_ID} is needed for {old.home}/")
+        assert note.startswith(f"The older master key {OLD_ID} is needed for {old.store_prefix}/")
         keys.write_text(NEW_KEY)
         ran = await new.quorate("backups", "verify", "nightly")
         assert (ran.code, f"master key {OLD_ID}" in ran.out + ran.err) == (1, True), ran
@@ -126,7 +126,7 @@ async def test_verification_does_not_borrow_a_kms_key_that_the_store_lacks(tmp_p
         )
         await switch(cluster, key, "orders", is_on=True)
         await cluster.admin.reconcile_now()
-        (tmp_path / kms_copy_key(cluster.home, key.rpartition("/")[2])).unlink()
+        (tmp_path / kms_copy_key(cluster.store_prefix, key.rpartition("/")[2])).unlink()
         ran = await cluster.quorate("backups", "verify", "once")
         assert (ran.code, f"{key}' does not exist" in ran.out) == (1, True), ran
 
@@ -219,7 +219,7 @@ async def test_a_table_that_a_backup_left_out_is_not_taken_for_deleted(tmp_path)
     async with encrypting(tmp_path) as new:
         ran = await new.quorate("restore", "tuesday", "--dry-run", "--json")
         assert (ran.code, missing(json.loads(ran.out))) == (1, both)
-        ran = await new.quorate("restore", "--latest", "--from", old.home, "--json")
+        ran = await new.quorate("restore", "--latest", "--from", old.store_prefix, "--json")
         assert (ran.code, missing(json.loads(ran.out))) == (1, [("table", "newer")]), ran
         assert (table_names(new.admin.catalog.view), await new.keys("orders")) == (
             {"orders"},

@@ -143,12 +143,12 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
         await old.call("CloudWatch.PutCompositeAlarm", AlarmName="late", AlarmRule="TRUE")
         await old.until(lambda view: "late" in view.rows(AlarmRow))
         await old.admin.reconcile_now()
-        written = (tmp_path / access_key(old.home)).read_bytes()
+        written = (tmp_path / access_key(old.store_prefix)).read_bytes()
         await old.admin.reconcile_now()
-        assert (tmp_path / access_key(old.home)).read_bytes() == written
+        assert (tmp_path / access_key(old.store_prefix)).read_bytes() == written
 
     async with operated(tmp_path, *KEY) as new:
-        ran = await new.quorate("restore", "--from", old.home, "--latest", "--json")
+        ran = await new.quorate("restore", "--from", old.store_prefix, "--latest", "--json")
         lacked = {(e["name"], e["reason"]) for e in json.loads(ran.out)["omissions"]}
         tables = {("unsaved", NOT_IN_STORE), ("younger", NOT_IN_STORE)}
         assert (ran.code, lacked) == (1, {*tables, ("late", NOT_IN_BACKUP)})
@@ -158,13 +158,15 @@ async def test_a_lost_cluster_comes_back_with_its_last_users_keys_and_policies(t
         assert opened["Plaintext"] == "c2VjcmV0"
 
     async with operated(tmp_path, *KEY) as earlier:
-        ran = await earlier.quorate("restore", "--from", old.home, "--time", before, "--json")
+        ran = await earlier.quorate(
+            "restore", "--from", old.store_prefix, "--time", before, "--json"
+        )
         assert (ran.code, missing(json.loads(ran.out))) == (1, [("table", "unsaved")])
         assert (has_key(earlier), has_key(earlier, BOBS_KEY)) == (False, False)
         assert await policy_of(earlier, "orders") == deny_scans("orders")
         await earlier.call("KMS.Decrypt", CiphertextBlob=blob)
 
-    damage(tmp_path / access_key(old.home))
+    damage(tmp_path / access_key(old.store_prefix))
     async with operated(tmp_path, *KEY) as new:
         assert "access is damaged" in await new.refused("restore", "nightly")
         ran = await new.quorate("backups", "verify", "nightly")
@@ -181,7 +183,10 @@ async def test_the_store_gets_a_revocation_that_it_has_missed_and_a_copy_that_it
 
         async def stored_keys():
             await cluster.admin.reconcile_now()
-            return [key.id for key in (await read_access_copy(store, cluster.home)).identities.keys]
+            return [
+                key.id
+                for key in (await read_access_copy(store, cluster.store_prefix)).identities.keys
+            ]
 
         await furnish(cluster)
         assert await stored_keys() == [ALICES_KEY.id]
@@ -192,7 +197,7 @@ async def test_the_store_gets_a_revocation_that_it_has_missed_and_a_copy_that_it
             assert "cannot copy users and policies to the backup store" in caplog.messages
         assert await stored_keys() == []
         for mishap in damage, Path.unlink:
-            mishap(tmp_path / access_key(cluster.home))
+            mishap(tmp_path / access_key(cluster.store_prefix))
             assert await stored_keys() == []
 
 
@@ -219,9 +224,17 @@ async def test_one_table_keeps_its_last_protection_even_after_its_deletion(tmp_p
         periods = {each["table_name"]: each["period_days"] for each in listing["archives"]}
         assert (periods["nightly"], periods["single"]) == (7, 7)
 
-    (tmp_path / access_key(cluster.home)).unlink()  # as an older release has left its store
+    (tmp_path / access_key(cluster.store_prefix)).unlink()  # as an older release has left its store
     async with operated(tmp_path, *KEY) as new:
-        single = "restore", "--from", cluster.home, "--table", "orders", "--backup", "single"
+        single = (
+            "restore",
+            "--from",
+            cluster.store_prefix,
+            "--table",
+            "orders",
+            "--backup",
+            "single",
+        )
         ran = await new.quorate(*single, "--dry-run", "--json")
         assert (ran.code, missing(json.loads(ran.out))) == (
             1,
@@ -238,9 +251,9 @@ async def test_a_verification_that_has_read_nothing_or_a_damaged_key_fails(tmp_p
         await old.done("backup", "nightly")
         key = (await new_key(old)).rpartition("/")[2]
         await old.done("backups", "verify")
-    damage(tmp_path / kms_copy_key(old.home, key))
+    damage(tmp_path / kms_copy_key(old.store_prefix, key))
     async with operated(tmp_path, *KEY) as new:
-        ran = await new.quorate("backups", "verify", "--from", old.home)
+        ran = await new.quorate("backups", "verify", "--from", old.store_prefix)
         assert (ran.code, f"{key} is damaged" in ran.out) == (1, True)
 
 
@@ -279,10 +292,10 @@ async def test_encrypted_items_do_not_become_plain(tmp_path, has_access_copy):
         await old.done("backup", "nightly")
         await old.admin.reconcile_now()
     if not has_access_copy:
-        (tmp_path / access_key(old.home)).unlink()
+        (tmp_path / access_key(old.store_prefix)).unlink()
     async with operated(tmp_path, *KEY) as new:
-        one = "--from", old.home, "--table", "items"
-        for source in ("nightly",), ("--from", old.home, "--latest"), one:
+        one = "--from", old.store_prefix, "--table", "items"
+        for source in ("nightly",), ("--from", old.store_prefix, "--latest"), one:
             assert "--allow-plain" in await new.refused("restore", *source)
         await new.done("restore", "nightly", "--allow-plain")
         assert table_names(new.admin.catalog.view) == {"items"}

@@ -268,8 +268,8 @@ async def test_the_store_alone_has_an_idle_table_as_far_as_a_busy_one():
         await db.call("PutItem", TableName="busy", Item={"pk": {"S": "b"}})
         written_us = int(db.now() * 1e6)
         await rounds(db, 2)
-        (home,) = await listing.homes(db.archive_store, HERE)
-        found = await listing.archives(db.archive_store, home, pytest.fail)
+        (prefix,) = await listing.store_prefixes(db.archive_store, HERE)
+        found = await listing.archives(db.archive_store, prefix, pytest.fail)
         assert len(found) == 2
         for listed in found:
             window = listed.row.windows[-1]
@@ -298,7 +298,9 @@ async def test_a_lost_cluster_whose_newest_progress_is_damaged_is_restored_only_
     async with operated(tmp_path) as new:
         for what in (("--latest",), ("--table", "orders")):
             assert f"{newest.name} is damaged" in await new.refused(
-                "restore", "--from", lost.home, *what
+                "restore", "--from", lost.store_prefix, *what
             )
-        await new.quorate("restore", "--from", lost.home, "--table", "orders", "--accept-loss")
+        await new.quorate(
+            "restore", "--from", lost.store_prefix, "--table", "orders", "--accept-loss"
+        )
         assert "a" in await new.keys("orders")

@@ -127,7 +127,7 @@ async def test_only_objects_with_a_secret_have_the_version_that_older_releases_r
         await filled(cluster.database, is_plain=is_plain)
         await cluster.done("backup", "nightly")
         store = cluster.admin.api.cluster_backups.context.store
-        keys = [each.key async for each in store.objects(cluster.home)]
+        keys = [each.key async for each in store.objects(cluster.store_prefix)]
         versions = {key: (await store.get(key))[3] for key in keys}
         assert [versions[key] for key in keys if is_describing(key)] == [version] * 4
         assert {versions[key] for key in keys if not is_describing(key)} == {1}

@@ -177,7 +177,7 @@ async def test_a_store_from_before_markers_is_taken_only_if_it_has_the_oldest_ba
     store = tmp_path / "store"
     async with kept(tmp_path) as cluster:
         await with_backup(cluster)
-        (oldest,) = store.glob(f"{cluster.home}/clusters/*/manifest")
+        (oldest,) = store.glob(f"{cluster.store_prefix}/clusters/*/manifest")
         await cluster.done("backup", "tuesday")
         await forget_identity(cluster, store)
     with unmounted(store):

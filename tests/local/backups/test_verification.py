@@ -265,7 +265,7 @@ async def test_another_clusters_backup_is_not_damaged_by_its_deletion(
             return await read(*arguments)
 
         monkeypatch.setattr(owner, name, read_too_late)
-        ran = await other.quorate("backups", "verify", *named, "--from", site.home)
+        ran = await other.quorate("backups", "verify", *named, "--from", site.store_prefix)
         assert getattr(owner, name) is read
         assert ("DAMAGED" in ran.out, ran.code) == (
             moment == "never",

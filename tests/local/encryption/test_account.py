@@ -129,12 +129,12 @@ async def test_the_keys_of_a_lost_cluster_are_kept_for_its_backups(tmp_path):
     async with keyed(tmp_path, OLD_KEY) as cluster:
         await cluster.done("restore", "nightly")
         said = await cluster.rotate_to(NEW_KEY)
-        assert f"master key {OLD} is needed by:\n  other cluster: {lost.home}" in said
+        assert f"master key {OLD} is needed by:\n  other cluster: {lost.store_prefix}" in said
         cluster.give(OLD_KEY, THIRD_KEY, NEW_KEY)
         assert "backups that lie elsewhere" in (await cluster.account())[THIRD]["doubts"][0]
         with unmounted(tmp_path / "store", keeps_marker=True):
             account = await cluster.account()
-            assert lost.home in account[OLD]["doubts"][0]
+            assert lost.store_prefix in account[OLD]["doubts"][0]
             assert await cluster.removable() == set()
         cluster.give(NEW_KEY)
         assert f"master key {OLD}, WHICH THIS ADMIN LACKS," in await cluster.said("encryption")
@@ -181,7 +181,10 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
         assert "is not the cluster's backup store" in await doubt()
         (tmp_path / "away").rename(tmp_path / "store")
         for row, text in (
-            (ClusterBackupRow("id", "nightly", 0, cluster.home), "backups are being made: nightly"),
+            (
+                ClusterBackupRow("id", "nightly", 0, cluster.store_prefix),
+                "backups are being made: nightly",
+            ),
             (RestoreOrderRow("id", "weekly", 0, "", ()), "restores are under way: weekly"),
         ):
             await catalog.write([insert(row)])

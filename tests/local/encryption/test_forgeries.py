@@ -30,7 +30,7 @@ async def with_plain_part(cluster, store):
     """Back up a plain cluster and encrypt it. Put one object with items back as it was, and return its path."""
     await cluster.table("orders")
     await cluster.done("backup", "monday")
-    part = next(store.glob(f"{cluster.home}/tables/*/*/parts/*/[!.]*"))
+    part = next(store.glob(f"{cluster.store_prefix}/tables/*/*/parts/*/[!.]*"))
     plain = part.read_bytes()
     await cluster.said("encryption", "on")
     await cluster.admin.reconcile_now()
@@ -63,12 +63,15 @@ async def test_an_encrypted_cluster_takes_a_plain_folder_only_on_trust(tmp_path)
         await plain.table("carts")
         await plain.done("backup", "unencrypted")
     async with keyed(tmp_path, OLD_KEY) as new:
-        step = f"--trust-plain-backups {plain.home}"
+        step = f"--trust-plain-backups {plain.store_prefix}"
         await fails_for(new, step, "restore", "unencrypted")
-        await fails_for(new, step, "restore", "--from", plain.home, "--latest")
-        await fails_for(new, step, "restore", "--from", plain.home, "--table", "carts")
-        await fails_for(new, step, "backups", "verify", "--from", plain.home)
-    for mode, flags in (("on", ("--trust-plain-backups", f"a/b,{plain.home}")), ("off", ())):
+        await fails_for(new, step, "restore", "--from", plain.store_prefix, "--latest")
+        await fails_for(new, step, "restore", "--from", plain.store_prefix, "--table", "carts")
+        await fails_for(new, step, "backups", "verify", "--from", plain.store_prefix)
+    for mode, flags in (
+        ("on", ("--trust-plain-backups", f"a/b,{plain.store_prefix}")),
+        ("off", ()),
+    ):
         async with keyed(tmp_path, OLD_KEY, mode=mode, flags=flags) as new:
             await new.done("restore", "unencrypted")
             assert await new.keys("carts") == ["a", "b"]
@@ -93,7 +96,7 @@ async def test_a_cluster_that_is_lost_during_its_conversion_can_be_restored_on_t
             await lost.done("backup", "tuesday")
             assert not encryption_row(lost.admin.catalog.view).refuses_plain
     assert {b"QRA\x01", b"QRA\x02"} <= heads(tmp_path / "store")  # plain and encrypted objects
-    async with keyed(tmp_path, OLD_KEY, flags=("--trust-plain-backups", lost.home)) as new:
+    async with keyed(tmp_path, OLD_KEY, flags=("--trust-plain-backups", lost.store_prefix)) as new:
         await new.done("restore", "monday")
         assert await new.keys("orders") == ["a", "b"]
 
@@ -163,7 +166,7 @@ async def test_the_signatures_of_a_locked_table_follow_the_master_key(tmp_path):
         await cluster.until(lambda view: not view.tables["orders"].key_refusal)
         await cluster.admin.reconcile_now()
     async with keyed(tmp_path, NEW_KEY) as new:
-        source = "--from", cluster.home, "--table", "orders", "--backup", "single"
+        source = "--from", cluster.store_prefix, "--table", "orders", "--backup", "single"
         await new.done("restore", *source, "--kms-key", "default")
         assert await new.keys("orders") == ["a", "b", "c"]
 
@@ -185,7 +188,9 @@ async def test_an_upgrade_signs_what_older_nodes_wrote_and_a_stranger_needs_trus
             await old.done("backups", "verify", "monday")
     async with keyed(tmp_path, OLD_KEY) as new:
         await new.done("backups", "verify", "sunday")  # digests vouch for a base copy
-        await fails_for(new, f"--trust-plain-backups {old.home}", "backups", "verify", "monday")
+        await fails_for(
+            new, f"--trust-plain-backups {old.store_prefix}", "backups", "verify", "monday"
+        )
     async with keyed(tmp_path, OLD_KEY, flags=data) as upgraded:
         await upgraded.until(lambda view: encryption_row(view).refuses_unsigned)
     async with keyed(tmp_path, OLD_KEY) as new:
@@ -204,7 +209,7 @@ async def test_the_public_key_of_one_table_forges_nothing_else(tmp_path):
         forged = MemoryStore()
         forger = EncryptedStore(forged, SimpleNamespace(key_for=lambda _: row.keys[-1]), os.urandom)
         for pattern in ("clusters/*/catalog-*", "tables/*/*/parts/*/[!.]*"):
-            file = next(store.glob(f"{cluster.home}/{pattern}"))
+            file = next(store.glob(f"{cluster.store_prefix}/{pattern}"))
             name = file.relative_to(store).as_posix()
             await forger.put(name, encode_document("forged"))
             file.write_bytes(await forged.get(name))

@@ -34,8 +34,8 @@ class Thief:
         self._store, self._node = EncryptedStore(DirectoryStore(folder), self, os.urandom), node
         self._old_file, self._kms_keys = node.keys.file, {}
 
-    async def copy_store(self, home):
-        async for each in self._store.objects(f"{home}/clusters/"):
+    async def copy_store(self, prefix):
+        async for each in self._store.objects(f"{prefix}/clusters/"):
             if "/catalog-" in each.key:
                 copy = await read_object(self._store, each.key, CatalogCopy)
                 self._kms_keys = {key.key_id: key for key in copy.kms.keys}
@@ -45,7 +45,7 @@ class Thief:
             raise KeyMissing(key_id)
         return LEAKED
 
-    async def secret_of(self, key, _home):
+    async def secret_of(self, key, _prefix):
         context = encryption_context(key.table_name, key.account_id)
         cipher = KmsCipher(lambda: [LEAKED], os.urandom)
         try:
@@ -96,7 +96,7 @@ async def test_after_the_steps_for_a_leak_the_old_key_opens_no_later_backup_or_d
         first = TABLES - {"later"}
         await write_and_back_up(cluster, "before", first)
         thief = Thief(tmp_path / "store", cluster.database._instance.regions[HERE].storage.core)
-        await thief.copy_store(cluster.home)
+        await thief.copy_store(cluster.store_prefix)
 
         # The first step alone does not help, which also shows that the thief's tools work.
         await cluster.rotate_to(NEW_KEY, "--end-sessions")

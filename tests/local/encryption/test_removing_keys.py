@@ -105,10 +105,10 @@ async def test_another_clusters_key_is_adopted_only_by_its_id(tmp_path):
             return ended.err
 
         staging.give(NEW_KEY, OLD_KEY)
-        assert f"another cluster, whose backups are in {production.home}" in await refusal(
+        assert f"another cluster, whose backups are in {production.store_prefix}" in await refusal(
             "--end-sessions"
         )
-        await staging.until(lambda view: production.home in key_history(view).homes)
+        await staging.until(lambda view: production.store_prefix in key_history(view).homes)
         with unmounted(tmp_path / "store"):
             assert "cannot be read now" in await refusal()
         assert f"not {THIRD}" in await refusal("--to-key", THIRD)

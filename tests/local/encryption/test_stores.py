@@ -57,7 +57,7 @@ async def test_a_restore_names_the_master_key_that_it_lacks_and_keeps_the_keys_o
 @on_loop
 async def test_an_archive_is_readable_without_its_cluster_but_not_without_its_kms_key(tmp_path):
     async def copy_changes(before):
-        folder = tmp_path / old.home / "kms"
+        folder = tmp_path / old.store_prefix / "kms"
         async with asyncio.timeout(20):
             while True:
                 copies = [file.read_bytes() for file in folder.glob(key.rpartition("/")[2])]
@@ -71,13 +71,13 @@ async def test_an_archive_is_readable_without_its_cluster_but_not_without_its_km
         await old.call("CreateBackup", TableName="customer", BackupName="table")
         copies = await copy_changes([])
         async with encrypting(tmp_path) as new:
-            ran = await new.quorate("restore", "--latest", "--from", old.home)
+            ran = await new.quorate("restore", "--latest", "--from", old.store_prefix)
             assert new.admin.catalog.view.tables["customer"].kms_key.arn == key, ran
             assert await new.keys("customer") == ["a", "b"]
         await old.call("KMS.ScheduleKeyDeletion", KeyId=key, PendingWindowInDays=7)
         copies = await copy_changes(copies)
         async with encrypting(tmp_path) as new:
-            ran = await new.quorate("restore", "--latest", "--from", old.home)
+            ran = await new.quorate("restore", "--latest", "--from", old.store_prefix)
             assert ran.code == 1
             assert f"{key} is disabled" in ran.out + ran.err
         await old.database.advance(8 * 86_400)

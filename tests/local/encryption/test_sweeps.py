@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from admin.control.backups.home import NO_STORE, Home
+from admin.control.backups.store_prefix import NO_STORE, StorePrefix
 from admin.control.encryption.states import encryption_row
 from admin.control.encryption.store_conversion import StoreConversion
 from catalog.backups.rows import ArchiveRow, BackupRow
@@ -68,7 +68,7 @@ async def test_a_rotation_waits_for_a_store_that_lacks_its_backups(tmp_path, kee
         assert await cluster.removable() == {OLD}
     async with keyed(tmp_path, NEW_KEY) as new:
         source = ("--backup", "monday") if keep is backed_up else ()
-        await new.done("restore", "--table", "orders", *source, "--from", cluster.home)
+        await new.done("restore", "--table", "orders", *source, "--from", cluster.store_prefix)
         assert await new.keys("orders") == ["a", "b"]
 
 
@@ -104,7 +104,7 @@ async def test_a_sweep_begins_again_when_the_store_was_away_during_its_listing(t
 
     async def blind_once(store, prefix, after=""):
         listings.append(prefix)
-        if prefix != f"{cluster.home}/" or listings.count(prefix) > 1:
+        if prefix != f"{cluster.store_prefix}/" or listings.count(prefix) > 1:
             async for each in objects(store, prefix, after):
                 yield each
 
@@ -115,14 +115,14 @@ async def test_a_sweep_begins_again_when_the_store_was_away_during_its_listing(t
         with mutated([(EncryptedStore, "objects", blind_once)]):
             await cluster.admin.access.rotation.begin(ends_sessions=False)
             await cluster.until(lambda view: encryption_row(view).store_key_id == NEW)
-        assert listings.count(f"{cluster.home}/") == 2
+        assert listings.count(f"{cluster.store_prefix}/") == 2
 
 
 @on_loop
 async def test_an_admin_without_a_store_waits_only_while_the_catalog_lists_backups(tmp_path):
     async with keyed(tmp_path, OLD_KEY) as cluster:
-        home = Home(None, "us-east-1", lambda: cluster.home.partition("/")[2])
-        conversion = StoreConversion(None, home, cluster.admin.catalog.view, lambda: None)
+        prefix = StorePrefix(None, "us-east-1", lambda: cluster.store_prefix.partition("/")[2])
+        conversion = StoreConversion(None, prefix, cluster.admin.catalog.view, lambda: None)
         await cluster.table("orders")
         arn = await cluster.back_up("orders", "monday")
         assert (conversion.sweep(NEW).is_done, conversion.note) == (False, NO_STORE)

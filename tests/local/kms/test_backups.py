@@ -116,7 +116,7 @@ async def test_no_material_encrypts_before_it_is_in_the_store(tmp_path, monkeypa
 
         async def used_material(key):
             answer = await cluster.call("KMS.GenerateDataKey", KeyId=key, KeySpec="AES_256")
-            copy = await read_object(store, kms_copy_key(cluster.home, key), KmsKey)
+            copy = await read_object(store, kms_copy_key(cluster.store_prefix, key), KmsKey)
             return [each.material_id for each in copy.materials].index(answer["KeyMaterialId"])
 
         old = (await cluster.call("KMS.CreateKey"))["KeyMetadata"]["KeyId"]

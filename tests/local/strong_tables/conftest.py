@@ -34,9 +34,9 @@ def clients(db, kept_clients):
 def strong(db, clients):
     """Makes a strong table from a name and the arguments of `Database.create_table`; the keys are `pk` and `sk`."""
 
-    def make(name="things", *, witness=False, home=HERE, **definition):
-        db.regions[home].create_table(TableName=name, **definition)
-        make_strong(clients, name, witness=witness, home=home)
+    def make(name="things", *, witness=False, source=HERE, **definition):
+        db.regions[source].create_table(TableName=name, **definition)
+        make_strong(clients, name, witness=witness, source=source)
         return name
 
     return make

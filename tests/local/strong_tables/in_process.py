@@ -28,12 +28,12 @@ async def _is_accepted(db, region, request):
     return None
 
 
-async def make_strong(db, name="items", *, witness=False, home=HERE):
+async def make_strong(db, name="items", *, witness=False, source=HERE):
     """Make an active table strong, and wait until each replica says so."""
-    request = strong_request(name, witness=witness, home=home)
+    request = strong_request(name, witness=witness, source=source)
     async with asyncio.timeout(ACTIVE_S):
-        while not await _is_accepted(db, home, request):  # noqa: ASYNC110
+        while not await _is_accepted(db, source, request):  # noqa: ASYNC110
             await asyncio.sleep(0.05)
-        for region in replica_regions(request, home):
+        for region in replica_regions(request, source):
             while not is_strong((await db.call("DescribeTable", region, TableName=name))["Table"]):  # noqa: ASYNC110
                 await asyncio.sleep(0.005)

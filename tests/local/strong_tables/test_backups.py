@@ -246,8 +246,8 @@ async def test_the_window_of_a_table_that_has_left_goes_with_its_period(monkeypa
         async def swept_objects():
             sweeper._swept.clear()
             await admin._loop.run_once(sweeper)
-            home = admin.backups.home
-            return [each async for each in home.store.objects(f"{home.folder}/tables/")]
+            prefix = admin.backups.store_prefix
+            return [each async for each in prefix.store.objects(f"{prefix.folder}/tables/")]
 
         sweeper = next(each for each in admin.backups.reconcilers if isinstance(each, Sweeper))
         assert await swept_objects()

@@ -19,12 +19,12 @@ def note(number):
     }
 
 
-def make_regional(clients, home):
-    others = [{"Delete": {"RegionName": region}} for region in REGIONS if region != home]
-    clients[home].update_table(TableName=TABLE, ReplicaUpdates=others)
+def make_regional(clients, target):
+    others = [{"Delete": {"RegionName": region}} for region in REGIONS if region != target]
+    clients[target].update_table(TableName=TABLE, ReplicaUpdates=others)
 
     def is_regional():
-        table = clients[home].describe_table(TableName=TABLE)["Table"]
+        table = clients[target].describe_table(TableName=TABLE)["Table"]
         return table["TableStatus"] == "ACTIVE" and "MultiRegionConsistency" not in table
 
     wait_until(is_regional, ACTIVE_S, "regional")
@@ -141,5 +141,5 @@ def test_another_region_keeps_the_table_and_makes_it_strong_again(clients, clien
         ACTIVE_S,
         "the other replicas are gone",
     )
-    make_strong(clients, TABLE, home=THERE)
+    make_strong(clients, TABLE, source=THERE)
     check_items(client, range(ITEMS))

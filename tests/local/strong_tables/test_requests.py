@@ -61,7 +61,7 @@ def test_indexes_and_statements_show_what_another_region_wrote(strong, clients):
 
 
 def test_transactions_span_strong_tables_and_batches_span_both_kinds(db, strong, clients):
-    names = strong("first"), strong("second", home=THERE)
+    names = strong("first"), strong("second", source=THERE)
     db.create_table(TableName="regional")
 
     def puts(*names):

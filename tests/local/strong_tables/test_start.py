@@ -32,13 +32,13 @@ async def test_it_keeps_its_first_three_regions_through_restarts_and_resets(tmp_
         async with started(f"--data-dir={tmp_path}", f"--regions={','.join(names)}") as db:
             assert [stretch_seen_from(db, name) for name in REGIONS] == [REGIONS] * 3
             assert stretch_seen_from(db, FOURTH) is None
-            ids.append(db.stretch.home())
+            ids.append(db.stretch.store_prefix())
             if len(ids) == 2:
                 await db.advance(3600)
                 await db.reset()
                 assert stretch_seen_from(db, HERE) == REGIONS
                 assert is_one_process(db.stretch.admin.catalog.view.settings)
-                assert ids[0] == ids[1] != db.stretch.home()
+                assert ids[0] == ids[1] != db.stretch.store_prefix()
 
 
 def test_a_damaged_list_of_regions_is_named(tmp_path, capsys):

@@ -38,10 +38,12 @@ def switch(client, view=None):
     return active(client)["LatestStreamArn"]
 
 
-def make_regional(clients, home):
-    others = [{"Delete": {"RegionName": region}} for region in clients if region != home]
-    clients[home].update_table(**TABLE, ReplicaUpdates=others)
-    wait_until(lambda: "MultiRegionConsistency" not in active(clients[home]), ACTIVE_S, "regional")
+def make_regional(clients, target):
+    others = [{"Delete": {"RegionName": region}} for region in clients if region != target]
+    clients[target].update_table(**TABLE, ReplicaUpdates=others)
+    wait_until(
+        lambda: "MultiRegionConsistency" not in active(clients[target]), ACTIVE_S, "regional"
+    )
 
 
 def read(region, arn):

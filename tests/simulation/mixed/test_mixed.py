@@ -17,7 +17,7 @@ def test_transactions_and_tokens_hold_through_the_operators_events(seed, event):
     assert stats["repeat 200"]
 
 
-@pytest.mark.parametrize("bug", ["closed without a report", "tokens have no home"])
+@pytest.mark.parametrize("bug", ["closed without a report", "tokens have no partition"])
 def test_a_planted_bug_is_found(bug):
     seed = find_seed(
         "mixed", bug, range(150), lambda seed: search("mixed", bug, [seed], only="Deletion")

@@ -17,7 +17,7 @@ class Backup:
     """A backup that the operator has asked for.
 
     Attributes:
-        home: The cluster that made it, as `--from` takes it.
+        store_prefix: The cluster that made it, as `--from` takes it.
         table: The name of its table; empty for a cluster backup.
         owed: By table, the keys of the writes that were acknowledged before it began.
         with_triggers: The tables that had triggers then.
@@ -26,7 +26,7 @@ class Backup:
     """
 
     backup_id: str
-    home: str
+    store_prefix: str
     table: str
     begun_at: float
     owed: dict[str, set[str]]
@@ -38,7 +38,7 @@ class Backup:
 def restore(site, application, backup, *flags):
     """Restore a promised backup with the keys that are left, and check that it is whole."""
     world = site.world
-    command = ["restore", "--from", backup.home, "--backup", backup.backup_id, *flags]
+    command = ["restore", "--from", backup.store_prefix, "--backup", backup.backup_id, *flags]
     copy = f"copy-{world.stats['table backups restored']}"  # an earlier one may come back with its cluster
     if backup.table:
         command += ["--table", backup.table, "--to", copy]
@@ -56,9 +56,9 @@ def restore(site, application, backup, *flags):
         _check_all_but_tables(site, application, backup)
 
 
-def restore_latest(site, application, home, promised, *, may_fail):
+def restore_latest(site, application, prefix, promised, *, may_fail):
     """Restore all that the store has of a lost cluster. Exit code 0 means that no table with a backup stays out."""
-    result = site.quorate("restore", "--from", home, "--latest", patience_s=90)
+    result = site.quorate("restore", "--from", prefix, "--latest", patience_s=90)
     site.world.stats[f"restores of the latest state with exit code {result.code}"] += 1
     # What came after the last backup is named, and was never promised.
     omissions = (result.shown or {}).get("omissions", ())

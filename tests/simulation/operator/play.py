@@ -87,7 +87,7 @@ class Run(Preset):
             operator.destroy_what_can_go()
         self._put_right()
         self._check_cluster()
-        self._restore_at_home()
+        self._restore_in_place()
         operator.site.destroy()
         operator.application.forget_replica()
         self._drill()
@@ -155,10 +155,14 @@ class Run(Preset):
                     return consumer, sorted(waiting), triggers
         return None
 
-    def _restore_at_home(self):
+    def _restore_in_place(self):
         """Restore a table of the oldest promised backup into the running cluster, where its key may be retired."""
         operator = self.operator
-        own = [each for each in operator.promised() if each.home == operator.home and each.owed]
+        own = [
+            each
+            for each in operator.promised()
+            if each.store_prefix == operator.store_prefix and each.owed
+        ]
         if own:
             operator.site.await_admin()
             table = self.world.rng.choice(sorted(own[0].owed))
@@ -169,7 +173,7 @@ class Run(Preset):
         operator, application = self.operator, self.operator.application
         promised = operator.promised()
         of_tables = [each for each in promised if each.table]
-        own = [each for each in promised if each.home == operator.home]
+        own = [each for each in promised if each.store_prefix == operator.store_prefix]
         for backup in (each for each in promised if not each.table):
             site = self._found(operator.key_file)
             drills.restore(site, application, backup)
@@ -179,7 +183,9 @@ class Run(Preset):
             site = self._found(operator.key_file)
             if any(not each.table for each in own):
                 may_fail = operator.was_warned
-                drills.restore_latest(site, application, operator.home, own, may_fail=may_fail)
+                drills.restore_latest(
+                    site, application, operator.store_prefix, own, may_fail=may_fail
+                )
             for backup in of_tables:
                 drills.restore(site, application, backup)
 

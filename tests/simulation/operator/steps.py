@@ -39,7 +39,7 @@ class Operator:
         self._master_keys_made = 0
         self.key_file = [self._new_master_key()]
         self.site = found(self.key_file)
-        self.home = self._home()
+        self.store_prefix = self._prefix()
         self.application = Application(self.site)
         self.backups, self.losses = [], Losses()
         self.down = None
@@ -69,7 +69,7 @@ class Operator:
             self.lose_the_cluster: 1,
         }
 
-    def _home(self):
+    def _prefix(self):
         return self.site.quorate("backups", is_logged=False).shown["cluster"]
 
     def _any_table(self):
@@ -260,7 +260,9 @@ class Operator:
         result = self.site.quorate("backup", f"at-{now:.3f}", patience_s=self.rng.choice((3, 10)))
         self.was_warned |= result.code != 0
         if result.shown is not None:
-            backup = Backup(result.shown["backup_id"], self.home, "", now, owed, with_triggers)
+            backup = Backup(
+                result.shown["backup_id"], self.store_prefix, "", now, owed, with_triggers
+            )
             self.backups.append(backup)
             if not result.code and self.store.is_mounted_since(now):
                 backup.promised_at = self.world.now
@@ -275,7 +277,12 @@ class Operator:
                 backup_id = answer["BackupDetails"]["BackupArn"].rpartition("/")[2]
                 self.backups.append(
                     Backup(
-                        backup_id, self.home, table.name, now, owed, ends_at=now + drills.MINUTE_S
+                        backup_id,
+                        self.store_prefix,
+                        table.name,
+                        now,
+                        owed,
+                        ends_at=now + drills.MINUTE_S,
                     )
                 )
 
@@ -291,14 +298,20 @@ class Operator:
                 continue
             if shown["backup_type"] == "SYSTEM" and backup_id not in known:
                 owed = {name: set(self.application.tables[name].acknowledged)}
-                self.backups.append(Backup(backup_id, self.home, name, self.world.now, owed))
+                self.backups.append(
+                    Backup(backup_id, self.store_prefix, name, self.world.now, owed)
+                )
         for backup in (each for each in self.backups if each.promised_at is None):
             if not self.site.quorate("backups", "verify", backup.backup_id).code:
                 backup.promised_at = self.world.now
                 self.world.stats["backups verified"] += 1
 
     def delete_backup(self):
-        if own := [each for each in self.backups if each.home == self.home and not each.table]:
+        if own := [
+            each
+            for each in self.backups
+            if each.store_prefix == self.store_prefix and not each.table
+        ]:
             self.backups.remove(own[0])
             self.site.quorate("backups", "--delete", own[0].backup_id)
 
@@ -449,7 +462,7 @@ class Operator:
             self.key_file.insert(0, self._new_master_key())
         self.site = application.site = self._found(self.key_file)
         self.losses.written.clear()
-        self.home, self.down, self.backups = self._home(), None, self.promised()
+        self.store_prefix, self.down, self.backups = self._prefix(), None, self.promised()
         self.ended_streams.clear()
         drills.restore(self.site, application, backups[-1], "--enable-triggers")
         took_effect("a lost cluster was restored from its backup")

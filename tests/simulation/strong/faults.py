@@ -166,11 +166,11 @@ class Storm(_RegionalFate):
         for node in cluster.nodes:
             network.lose(node, router, duration)
 
-    def delay_a_round(self, home: WatchedCluster, target: WatchedCluster) -> None:
-        """Let what the home's admins soon send to a cluster arrive after they have sent it again, and gone on."""
+    def delay_a_round(self, converting: WatchedCluster, target: WatchedCluster) -> None:
+        """Let what a region's admins soon send to a cluster arrive after they have sent it again, and gone on."""
         rng, network = self._world.rng, self._regions.network
         after_s, late_s = 1.5 * rng.random(), 0.8 + 1.5 * rng.random()
-        for admin in home.admins:
+        for admin in converting.admins:
             for node in target.nodes:
                 self._world.after(after_s, network.strand, admin, node, 0.4, late_s)
                 self._world.after(after_s + 0.4 + late_s / 2, self._count_round, admin, node)

@@ -276,17 +276,21 @@ class Installation(Part):
         name = members["TableName"]
         self.wait(lambda: self.why_not_alone(name, region), "no-table")
 
-    def make_strong(self, name: str, home: str, witness: str = "", *, wait: bool = True) -> None:
+    def make_strong(
+        self, name: str, converting: str, witness: str = "", *, wait: bool = True
+    ) -> None:
         """Make a regional table strong: with replicas in both other regions, or with one and the witness."""
-        self.must(home, "UpdateTable", **strong_request(name, home, witness))
+        self.must(converting, "UpdateTable", **strong_request(name, converting, witness))
         if wait:
             self.wait(lambda: self.why_not_strong(name, witness), "not-strong")
 
-    def make_regional(self, name: str, home: str, witness: str = "", *, wait: bool = True) -> None:
-        """Make a strong table a regional one of `home`, which may be any of its replicas."""
-        self.must(home, "UpdateTable", **regional_request(name, home, witness))
+    def make_regional(
+        self, name: str, converting: str, witness: str = "", *, wait: bool = True
+    ) -> None:
+        """Make a strong table a regional one of `converting`, which may be any of its replicas."""
+        self.must(converting, "UpdateTable", **regional_request(name, converting, witness))
         if wait:
-            self.wait(lambda: self.why_not_regional(name, home), "not-regional")
+            self.wait(lambda: self.why_not_regional(name, converting), "not-regional")
 
     def why_not_strong(self, name: str, witness: str = "") -> str:
         """Ask each replica's region, and return why the table is not strong and active; empty if it is."""
@@ -307,14 +311,14 @@ class Installation(Part):
                 return f"{name} in {region}: {found}"
         return ""
 
-    def why_not_regional(self, name: str, home: str) -> str:
-        """Return why the table is not a plain one of `home`, and gone everywhere else; empty if it is."""
+    def why_not_regional(self, name: str, converting: str) -> str:
+        """Return why the table is not a plain one of `converting`, and gone everywhere else; empty if it is."""
         for region in REGIONS:
-            if region != home and self.describe(name, region) is not None:
+            if region != converting and self.describe(name, region) is not None:
                 return f"{region} still has {name}"
         if name in self.stretch.view.tables:
             return f"the stretch cluster still has {name}"
-        return self.why_not_alone(name, home)
+        return self.why_not_alone(name, converting)
 
     def why_not_alone(self, name: str, region: str) -> str:
         """Return why a region does not show an active table without replicas; empty if it does."""
@@ -325,18 +329,18 @@ class Installation(Part):
         return "" if is_alone else f"{name} in {region}: {found}"
 
 
-def strong_request(name: str, home: str, witness: str = "") -> Json:
+def strong_request(name: str, converting: str, witness: str = "") -> Json:
     """Return the members of the UpdateTable that makes a table strong."""
-    return {"MultiRegionConsistency": "STRONG", **_updates("Create", name, home, witness)}
+    return {"MultiRegionConsistency": "STRONG", **_updates("Create", name, converting, witness)}
 
 
-def regional_request(name: str, home: str, witness: str = "") -> Json:
+def regional_request(name: str, converting: str, witness: str = "") -> Json:
     """Return the members of the UpdateTable that makes a strong table regional."""
-    return _updates("Delete", name, home, witness)
+    return _updates("Delete", name, converting, witness)
 
 
-def _updates(action: str, name: str, home: str, witness: str) -> Json:
-    others = [region for region in REGIONS if region not in (home, witness)]
+def _updates(action: str, name: str, converting: str, witness: str) -> Json:
+    others = [region for region in REGIONS if region not in (converting, witness)]
     members = {
         "TableName": name,
         "ReplicaUpdates": [{action: {"RegionName": region}} for region in others],

@@ -110,7 +110,7 @@ class Run(Preset):
         self._has_stream = rng.random() < 0.3
         self._has_changes = not self._has_stream and not self._has_one_fault and rng.random() < 0.3
         self._tables = [TABLE, SECOND_TABLE] if rng.random() < 0.25 else [TABLE]
-        self._home = home_of(world.seed)
+        self._converting = converting_of(world.seed)
         self._witness = ""
         self._where = Whereabouts(regions)
         self._clients = RegionClients(regions, self._where, has_indexes=self._has_local_indexes)
@@ -160,19 +160,23 @@ class Run(Preset):
     # --- the beginning ---
 
     def _begin(self) -> None:
-        regions, home = self.regions, self._home
-        regions.create(home, self._definition())
+        regions, converting = self.regions, self._converting
+        regions.create(converting, self._definition())
         if SECOND_TABLE in self._tables:
-            regions.create(home, definition(SECOND_TABLE, 1, has_indexes=False))
+            regions.create(converting, definition(SECOND_TABLE, 1, has_indexes=False))
         stills = [{"Put": {"TableName": TABLE, "Item": item}} for item in self._stills.values()]
         puts = stills + self._transactors.puts()
-        regions.must(home, "TransactWriteItems", TransactItems=puts, ClientRequestToken="first")
-        self._where.expect("regional", [home])
+        regions.must(
+            converting, "TransactWriteItems", TransactItems=puts, ClientRequestToken="first"
+        )
+        self._where.expect("regional", [converting])
         if self._has_stream:
-            self._read_stream(home, is_from_creation=True)
+            self._read_stream(converting, is_from_creation=True)
         if self.world.rng.random() < 0.5:
             expiry = {"Enabled": True, "AttributeName": "e"}
-            regions.must(home, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)
+            regions.must(
+                converting, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry
+            )
             self._changers.begin_with(has_changes=self._has_changes)
         self._clients.rate = FAST_RATE
         self._clients.begin(4)
@@ -207,8 +211,8 @@ class Run(Preset):
     def _split_later(self) -> None:
         def split() -> None:
             if self._clients.is_on:
-                home = self._splits[1 + REGIONS.index(self._home)]
-                self.world.rng.choice((self._splits[0], home)).split_any()
+                converting = self._splits[1 + REGIONS.index(self._converting)]
+                self.world.rng.choice((self._splits[0], converting)).split_any()
                 self._split_later()
 
         if self._splits_left:
@@ -231,7 +235,7 @@ class Run(Preset):
         has_begun: Callable[[str], bool],
         members: Sequence[str],
     ) -> None:
-        """Have the home convert all tables, and return when its jobs are over.
+        """Have the converting region convert all tables, and return when its jobs are over.
 
         The storm begins with the requests or, more often, with the step that it is to hit.
 
@@ -241,7 +245,7 @@ class Run(Preset):
             members: The regions that serve the tables while they are strong.
         """
         regions, world, rng = self.regions, self.world, self.world.rng
-        home, storm = regions.clusters[self._home], Storm(regions, self._staleness)
+        converting, storm = regions.clusters[self._converting], Storm(regions, self._staleness)
         first = "never" if self._has_one_fault else rng.choice(("", Step.COPY, *[Step.FENCE] * 2))
         seen: set[str] = set()
 
@@ -262,23 +266,25 @@ class Run(Preset):
                     self._hinder_routers(storm)
 
         def is_over() -> bool:
-            steps = conversion_steps(home.view)
+            steps = conversion_steps(converting.view)
             for step in steps:
                 if step not in seen:
                     reach(step)
-            rows = [home.view.tables.get(table) for table in self._tables]
+            rows = [converting.view.tables.get(table) for table in self._tables]
             return not steps and all(map(self._is_converted, rows))
 
         reach("")
         self._where.invite(members if self._where.state == "becoming regional" else ())
         self._where.requested_at = math.inf
         for table in self._tables:
-            self._update(self._home, request(table), has_begun)
+            self._update(self._converting, request(table), has_begun)
         self._where.requested_at = world.now
         deadline = world.now + PATIENCE_S
         while not is_over():
             if world.now > deadline:
-                world.violate("not-converted", (self._where.state, list(home.view.jobs.values())))
+                world.violate(
+                    "not-converted", (self._where.state, list(converting.view.jobs.values()))
+                )
             regions.run(LOOK_S)
         self._clients.rush(6, 0.5)
         self._transactors.repeat_recent()
@@ -289,7 +295,7 @@ class Run(Preset):
 
     def _ends(self) -> tuple[WatchedCluster, WatchedCluster]:
         """Return the source and the target of the conversion."""
-        ends = self.regions.clusters[self._home], self.regions.stretch
+        ends = self.regions.clusters[self._converting], self.regions.stretch
         return ends if self._where.state == "becoming strong" else ends[::-1]
 
     def _hinder_routers(self, storm: Storm) -> None:
@@ -307,12 +313,12 @@ class Run(Preset):
 
     def _hinder_copy(self, storm: Storm) -> None:
         """When the copy begins, delay one of its rounds; and choose a router that will miss the switch."""
-        rng, home = self.world.rng, self.regions.clusters[self._home]
+        rng, converting = self.world.rng, self.regions.clusters[self._converting]
         source, target = self._ends()
         if rng.random() < 0.4:
-            storm.delay_a_round(home, target)
-        users = home.routers if source is home else self._where.routers
-        spare = [router for router in users if router is not home.routers[0]]
+            storm.delay_a_round(converting, target)
+        users = converting.routers if source is converting else self._where.routers
+        spare = [router for router in users if router is not converting.routers[0]]
         if spare and rng.random() < 0.6:
             self._where.keep_for_reads(rng.choice(spare))
 
@@ -322,17 +328,17 @@ class Run(Preset):
         return row is not None and row.strong is None
 
     def _become_strong(self) -> None:
-        regions, rng, home = self.regions, self.world.rng, self._home
-        others = [region for region in REGIONS if region != home]
+        regions, rng, converting = self.regions, self.world.rng, self._converting
+        others = [region for region in REGIONS if region != converting]
         self._witness = witness = rng.choice(("", "", *others))
-        self._where.expect("becoming strong", [home])
+        self._where.expect("becoming strong", [converting])
 
         def has_begun(table: str) -> bool:
-            row = regions.clusters[home].view.tables.get(table)
+            row = regions.clusters[converting].view.tables.get(table)
             return row is not None and row.strong is not None
 
         replicas = [region for region in REGIONS if region != witness]
-        self._convert(lambda table: strong_request(table, home, witness), has_begun, replicas)
+        self._convert(lambda table: strong_request(table, converting, witness), has_begun, replicas)
         self._wait_for_all(lambda table: regions.why_not_strong(table, witness), "not-strong")
         self._where.expect("strong", replicas)
         self._await_service()
@@ -353,15 +359,15 @@ class Run(Preset):
         self._read_stream(region, is_from_creation=False)
 
     def _become_regional(self) -> None:
-        regions, before, replicas = self.regions, self._home, self._where.serving
-        self._home = home = self.world.rng.choice([before, *replicas])
-        self._where.expect("becoming regional", [home])
+        regions, before, replicas = self.regions, self._converting, self._where.serving
+        self._converting = converting = self.world.rng.choice([before, *replicas])
+        self._where.expect("becoming regional", [converting])
         for region, reader in self._streams.items():
-            if region != home:
+            if region != converting:
                 reader.ended_at = min(reader.ended_at, self.world.now)
 
         def has_begun(table: str) -> bool:
-            own = regions.clusters[home].view.tables.get(table)
+            own = regions.clusters[converting].view.tables.get(table)
             row = regions.stretch.view.tables.get(table)
             is_over = own is not None and own.strong is None
             return is_over or (row is not None and row.strong.phase != "STRONG")
@@ -369,13 +375,17 @@ class Run(Preset):
         # A hasty client goes on as soon as its own region shows a plain table.
         is_hasty = self.world.rng.random() < 0.5
         why_not = regions.why_not_alone if is_hasty else regions.why_not_regional
-        self._convert(lambda name: regional_request(name, home, self._witness), has_begun, replicas)
-        self._wait_for_all(lambda table: why_not(table, home), "not-regional")
+        self._convert(
+            lambda name: regional_request(name, converting, self._witness), has_begun, replicas
+        )
+        self._wait_for_all(lambda table: why_not(table, converting), "not-regional")
         for reader in self._streams.values():
             reader.note_tail(self._clients.sessions)
-        self._where.expect("regional", [home])
+        self._where.expect("regional", [converting])
         self._await_service()
-        self.world.stats["made regional" if home == before else "made regional elsewhere"] += 1
+        self.world.stats[
+            "made regional" if converting == before else "made regional elsewhere"
+        ] += 1
 
     def _await_service(self) -> None:
         """Wait until each region that must serve has answered a client since the conversion."""
@@ -414,7 +424,7 @@ class Run(Preset):
         if self._where.state == "strong":
             self._wait_for_all(lambda t: regions.why_not_strong(t, self._witness), "members")
         else:
-            self._wait_for_all(lambda t: regions.why_not_regional(t, self._home), "members")
+            self._wait_for_all(lambda t: regions.why_not_regional(t, self._converting), "members")
         regions.wait(self._why_streams_differ, "stream")
         for reader in self._streams.values():
             reader.is_on = False
@@ -452,7 +462,7 @@ class Run(Preset):
         self.regions.wait(lambda: f"{region}: {sorted(unread)}" * bool(unread), "not-served")
 
     def _items(self, table: str) -> dict[str, Json]:
-        read = partial(self.regions.must, self._home)
+        read = partial(self.regions.must, self._converting)
         return TableHistory(self.world, table).scan(read, ConsistentRead=True)
 
     def _why_streams_differ(self) -> str:
@@ -490,21 +500,21 @@ def plot_of(seed: int) -> str:
     return PLOTS[seed % len(PLOTS)]
 
 
-def home_of(seed: int) -> str:
+def converting_of(seed: int) -> str:
     """Return the region in which a run's table begins."""
     return REGIONS[seed % len(REGIONS)]
 
 
 def layout_of(seed: int) -> Layout:
     """Return the size of a run's installation, and its round trips: one is 150 ms, and the others are less."""
-    rng, home = random.Random(f"layout {seed}"), home_of(seed)
+    rng, converting = random.Random(f"layout {seed}"), converting_of(seed)
     seconds = [0.15, rng.uniform(0.01, 0.15), rng.uniform(0.01, 0.15)]
     rng.shuffle(seconds)
     return Layout(
         round_trips=dict(zip(combinations(REGIONS, 2), seconds, strict=True)),
-        nodes={home: rng.choice((1, 1, 1, 3))},
-        routers={home: rng.choice((1, 2))},
-        admins={home: rng.choice((1, 2))},
+        nodes={converting: rng.choice((1, 1, 1, 3))},
+        routers={converting: rng.choice((1, 2))},
+        admins={converting: rng.choice((1, 2))},
         # With a fourth node, repair has a place for the replicas of a killed region.
         stretch_nodes=4 if plot_of(seed) == "killed" else rng.choice((3, 3, 3, 4)),
     )

@@ -74,13 +74,13 @@ def test_a_region_that_is_being_replaced_cannot_keep_the_table():
 
 
 def test_a_conversion_is_given_up_only_before_its_job_decides_to_commit():
-    home = entering(MAKING, PLAIN, A, (A, B, C))
-    job = conversion_job(MAKE_STRONG, home, 1)
-    assert statuses(giving_up(ENDING, home, job)) == ["ACTIVE", "DELETING", "DELETING"]
+    source = entering(MAKING, PLAIN, A, (A, B, C))
+    job = conversion_job(MAKE_STRONG, source, 1)
+    assert statuses(giving_up(ENDING, source, job)) == ["ACTIVE", "DELETING", "DELETING"]
     later = MAKE_STRONG.steps[MAKE_STRONG.steps.index(Step.FENCE) + 1]
     for too_late in (replace(job, step=later), None):
         with pytest.raises(ResourceInUseError):
-            giving_up(ENDING, home, too_late)
+            giving_up(ENDING, source, too_late)
 
 
 def test_a_replica_is_not_shown_as_active_before_it_serves():

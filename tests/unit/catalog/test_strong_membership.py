@@ -84,7 +84,7 @@ def test_the_way_back_begins_after_the_way_in_has_ended():
     assert settled(own, stretch("ENDED", A)) == own
 
 
-def test_a_conversion_whose_home_has_lost_the_table_ends():
+def test_a_conversion_whose_source_region_has_lost_the_table_ends():
     entering = stretch("ENTERING", A, "CREATING", "CREATING")
     assert next_stretch_row(entering, None, A).strong.phase == "ENDED"
     assert next_stretch_row(entering, None, B).strong.phase == "ENTERING"

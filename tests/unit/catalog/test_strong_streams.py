@@ -95,14 +95,14 @@ def test_a_stream_says_only_what_the_partitions_do(is_wanted, recorded, status):
     )
 
 
-def test_the_successor_is_recorded_before_the_home_knows_its_label():
+def test_the_successor_is_recorded_before_the_converting_region_knows_its_label():
     own = streaming(A)
     entering = replace(own, strong=replace(own.strong, phase="ENTERING", home=A))
     table, (row,) = with_successor(stretch(), entering, 5)
     assert next_recording(table, {row.label: row}, entering, A, 6) is None
-    home = relabelled(own, table, 2 * 10**12)
-    assert home.stream.label != LABEL
-    assert new_stream(home, 9).shard_label == row.label
+    converting = relabelled(own, table, 2 * 10**12)
+    assert converting.stream.label != LABEL
+    assert new_stream(converting, 9).shard_label == row.label
 
 
 def test_a_destination_and_the_way_back_exclude_each_other():

@@ -8,7 +8,7 @@ import router
 DOOR = {"tables/lookup.py", "routing/partition_map.py"}
 ENTRANCES = {"fetch_table", "refresh_table", "look_up"}
 """What finds a table by a name, whoever asks."""
-BEHIND_IT = {"streams/stream_access.py", "routing/token_homes.py"}
+BEHIND_IT = {"streams/stream_access.py", "routing/token_partitions.py"}
 """What looks a table up only to find its stream, and authorises the call for that stream; and what looks up
 only the cluster's own table of tokens."""
 

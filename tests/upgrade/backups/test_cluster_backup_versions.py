@@ -23,7 +23,7 @@ SERVICES = {FunctionRow: 2, MappingRow: 1, DestinationRow: 1, DaxConfiguration: 
 
 
 def unpack(version, store):
-    """Return the home of the cluster."""
+    """Return the store prefix of the cluster."""
     with tarfile.open(
         Path(__file__).with_name("cluster_backups") / f"version-{version}.tar.xz"
     ) as file:
@@ -36,20 +36,22 @@ def unpack(version, store):
 @pytest.mark.parametrize("version", [1, 2])
 @on_loop
 async def test_a_backup_verifies_restores_and_says_what_it_does_not_hold(tmp_path, version):
-    home = unpack(version, tmp_path)
+    prefix = unpack(version, tmp_path)
     keys = "--encryption=on", "--master-key", f"{NEW_KEY} {OLD_KEY}"
     async with operated(tmp_path, *keys) as wary:
         # It has a change of a table with a KMS key, which no release up to 1.0.0rc1 has signed.
         refused = await wary.quorate("backups", "verify", "monday")
-        assert (refused.code, f"--trust-plain-backups {home}" in refused.out) == (1, True), refused
-    async with operated(tmp_path, *keys, "--trust-plain-backups", home) as new:
+        assert (refused.code, f"--trust-plain-backups {prefix}" in refused.out) == (1, True), (
+            refused
+        )
+    async with operated(tmp_path, *keys, "--trust-plain-backups", prefix) as new:
         verified = await new.quorate("backups", "verify", "monday")
         assert verified.code == 0, verified
         assert ("release 0.8.0 or older holds none" in verified.out) == (version == 1)
         ran = await new.quorate("restore", "tuesday", "--dry-run", "--json")
         assert (ran.code, missing(json.loads(ran.out))) == (1, [("table", "locked")])
 
-        ran = await new.quorate("restore", "--from", home, "--latest")
+        ran = await new.quorate("restore", "--from", prefix, "--latest")
         # That table comes from an older backup than all else.
         assert ran.code == 1, ran
         (lacked,) = (line for line in ran.out.splitlines() if line.startswith("LEFT OUT"))

@@ -9,7 +9,7 @@ from catalog.backups.rows import Moment
 from catalog.json_rows import table_of_text
 from runtime.archive import listing
 from runtime.archive.erasures import NOTHING_ERASED
-from runtime.archive.formats import home_in
+from runtime.archive.formats import store_prefix_in
 from runtime.archive.overlay import Overlay
 from tests.local.database import HERE, THERE, on_loop, started
 from tests.upgrade.backups.old_archive import ENCRYPTED, STORED
@@ -36,7 +36,7 @@ async def restore(db, backup):
 
 def trusting(objects):
     """Return the flag that vouches for these objects. They are plain, or their changes are not signed."""
-    return f"--trust-plain-backups={home_in(min(objects))}"
+    return f"--trust-plain-backups={store_prefix_in(min(objects))}"
 
 
 def test_the_first_format_is_kept():
@@ -51,8 +51,8 @@ async def test_moments_and_backups_hold_what_they_held(archive):
     async with started(f"--region={THERE}", *ENCRYPTED, trusting(objects)) as db:
         db.archive_store.content.update(objects)
         store = db._instance.regions[THERE].admin.encryption.store
-        (home,) = await listing.homes(store, HERE)
-        (listed,) = await listing.archives(store, home, pytest.fail)
+        (prefix,) = await listing.store_prefixes(store, HERE)
+        (listed,) = await listing.archives(store, prefix, pytest.fail)
         assert table_of_text(listed.table).local_indexes[0].name == "by-l"
         cuts = db._instance.regions[THERE].admin.backups.cuts
         assert len(expected["moments"]) == 3
@@ -64,7 +64,7 @@ async def test_moments_and_backups_hold_what_they_held(archive):
                 for i in some
             ] == items
 
-        (backup,) = await listing.backups(store, home)
+        (backup,) = await listing.backups(store, prefix)
         await restore(db, backup)
         secret = table_of_text(backup.row.table).key_schema.secret
         assert bool(secret) == (archive.name >= "format-4")
@@ -89,8 +89,8 @@ async def test_a_backup_whose_copy_began_again_holds_the_items_of_its_call(monke
     async with started(f"--region={THERE}", *ENCRYPTED, trusting(objects)) as db:
         db.archive_store.content.update(objects)
         store = db._instance.regions[THERE].admin.encryption.store
-        (home,) = await listing.homes(store, HERE)
-        (backup,) = await listing.backups(store, home)
+        (prefix,) = await listing.store_prefixes(store, HERE)
+        (backup,) = await listing.backups(store, prefix)
         assert (await store.get(backup.row.manifest))[:4] == b"QRA\x03"
         await restore(db, backup)
         for index in ({}, {"IndexName": "by-l"}):

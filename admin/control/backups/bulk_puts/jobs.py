@@ -26,10 +26,10 @@ from admin.control.backups.bucket_failures import (
 from admin.control.backups.bulk_puts.filling import CANCELLED, VERDICTS, Filling, Run
 from admin.control.backups.bulk_puts.notes import Notes, NotesLost
 from admin.control.backups.bulk_puts.output import write_manifest, write_report
-from admin.control.backups.home import Home
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import LongSteps
 from admin.control.backups.sources import OBJECTS_MAX
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import Handler
 from catalog.backups.bulk_puts import BulkRow, BulkStatus, Place, Tally
 from catalog.job_kinds import BULK_PUT, JobKind, Step
@@ -63,7 +63,7 @@ class BulkPutJobs:
         catalog: CatalogClient,
         loads: Loads,
         long_steps: LongSteps,
-        home: Home,
+        prefix: StorePrefix,
         buckets: Buckets | None,
         account_id: str,
         now: Callable[[], float],
@@ -73,7 +73,7 @@ class BulkPutJobs:
         self._catalog = catalog
         self._loads = loads
         self._long_steps = long_steps
-        self._home = home
+        self._prefix = prefix
         self._buckets = buckets
         self._account_id = account_id
         self._now = now
@@ -122,7 +122,7 @@ class BulkPutJobs:
             await self._end(job, failure)
             return None
         run = int(job.args["run"])
-        await Notes(self._home, row.operation_id).write_listing(run, objects)
+        await Notes(self._prefix, row.operation_id).write_listing(run, objects)
         total = sum(each.size_bytes for each in objects)
         listed = replace(job, args={**job.args, "listing": run})
         return await self._go_to(Step.FILL, listed, lambda row: replace(row, total_bytes=total))
@@ -130,7 +130,7 @@ class BulkPutJobs:
     async def _fill(self, job: JobRow) -> JobRow:
         # Read after the run has begun: until then the earlier one may have stored a tally.
         row = await self._row(job)
-        notes = Notes(self._home, row.operation_id)
+        notes = Notes(self._prefix, row.operation_id)
         objects = await notes.listing(int(job.args["listing"]))
         run = Run(int(job.args["run"]), notes, partial(self._commit, job))
         filling = Filling(row, run, self._catalog.view, self._loads, self._now)
@@ -149,7 +149,7 @@ class BulkPutJobs:
             # That report shows items of the table.
             await self._end(job, Failure(KEY_INACCESSIBLE, f"Manifest is not available. {refusal}"))
             return
-        notes = Notes(self._home, row.operation_id)
+        notes = Notes(self._prefix, row.operation_id)
         folder = operation_folder(row.output.prefix, self._account_id, row.operation_id)
         objects = await notes.listing(int(job.args["listing"]))
         failure = None
@@ -201,7 +201,7 @@ class BulkPutJobs:
             )
         if job.step != Step.BEGIN:
             with suppress(StoreUnavailable):  # `OldRecords` deletes them later
-                await Notes(self._home, row.operation_id).delete()
+                await Notes(self._prefix, row.operation_id).delete()
 
     async def _change(
         self, job: JobRow, job_write: RowWrite, change: Callable[[BulkRow], BulkRow]

@@ -1,7 +1,7 @@
 """The state of a running bulk put that is too large for its row. It is kept in the cluster's backup store.
 
-    HOME/bulk-puts/OPERATION/listing-RUN       the input objects, as they were at the start
-    HOME/bulk-puts/OPERATION/note-NUMBER-RUN   lines of the reports and of the manifest
+    PREFIX/bulk-puts/OPERATION/listing-RUN       the input objects, as they were at the start
+    PREFIX/bulk-puts/OPERATION/note-NUMBER-RUN   lines of the reports and of the manifest
 
 A *run* is one admin's period of owning the job. Runs are numbered upwards and write only keys of their own. The row
 says how many notes count, and a run goes on from there. So of several notes with one number, the last run's counts.
@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from admin.control.backups.bucket_failures import own_store
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from runtime.archive.formats import Damaged, decode_document, encode_document
 from runtime.objects.store import (
     Listed,
@@ -43,9 +43,9 @@ class NotesLost(Exception):
 class Notes:
     """The stored notes of one bulk put. Reads raise `NotesLost`; every call may raise `StoreUnavailable`."""
 
-    def __init__(self, home: Home, operation_id: str) -> None:
-        self._store = home.store
-        self._folder = f"{_root(home)}{operation_id}/"
+    def __init__(self, prefix: StorePrefix, operation_id: str) -> None:
+        self._store = prefix.store
+        self._folder = f"{_root(prefix)}{operation_id}/"
 
     async def write_listing(self, run: int, objects: list[Listed]) -> None:
         """Store the list of input objects."""
@@ -90,11 +90,11 @@ class Notes:
                 raise NotesLost(str(error)) from error
 
 
-def _root(home: Home) -> str:
-    return f"{home.folder}/bulk-puts/"
+def _root(prefix: StorePrefix) -> str:
+    return f"{prefix.folder}/bulk-puts/"
 
 
-async def noted_operations(home: Home) -> list[str]:
+async def noted_operations(prefix: StorePrefix) -> list[str]:
     """The ids of the bulk puts that have notes. Raises `StoreUnavailable`."""
     with own_store():
-        return await home.store.folders(_root(home))
+        return await prefix.store.folders(_root(prefix))

@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 
 from admin.control.backups.cuts import Cuts, Lost
-from admin.control.backups.home import Home
 from admin.control.backups.key_ranges import ALL_KEYS
 from admin.control.backups.long_steps import LongSteps
+from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.rows import BackupRow, Moment
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KEYSPACE_SIZE
@@ -41,9 +41,9 @@ PART_BYTES: Final = 2 << 20
 class CleanPlans:
     """Makes the plans of backups."""
 
-    def __init__(self, cuts: Cuts, home: Home, long_steps: LongSteps) -> None:
+    def __init__(self, cuts: Cuts, prefix: StorePrefix, long_steps: LongSteps) -> None:
         self._cuts = cuts
-        self._home = home
+        self._prefix = prefix
         self._long_steps = long_steps
 
     async def cleaned(self, table: TableDescription, row: BackupRow, plan: Plan) -> Plan:
@@ -62,7 +62,7 @@ class CleanPlans:
         )
         if not erased.rows:
             return plan
-        store, erased_us, pieces = self._home.store, erased.last_us, []
+        store, erased_us, pieces = self._prefix.store, erased.last_us, []
         for piece in plan.pieces:
             if plan.at_us <= erased_us or await has_changes_until(
                 store, piece, plan.at_us, erased_us
@@ -70,7 +70,7 @@ class CleanPlans:
                 # Two admins that copy at once write the same objects, or else to different folders.
                 source = msgspec.msgpack.encode((row.backup_id, piece, erased.count(plan.at_us)))
                 name = blake2b(source, digest_size=8).hexdigest()
-                folder = f"{table_folder(self._home.folder, table.uuid)}/copy-{name}"
+                folder = f"{table_folder(self._prefix.folder, table.uuid)}/copy-{name}"
                 one = msgspec.structs.replace(plan, pieces=[piece])
                 with self._long_steps.turn():
                     pieces.append(await self._copy(moment, one, erased, folder))
@@ -80,7 +80,7 @@ class CleanPlans:
 
     async def _copy(self, moment: Moment, plan: Plan, erased: Erased, folder: str) -> Piece:
         """Write the items of a plan's only piece as a base copy, and return the piece that has just that."""
-        (piece,), store, name = plan.pieces, self._home.store, BaseName(plan.at_us, 0, 0)
+        (piece,), store, name = plan.pieces, self._prefix.store, BaseName(plan.at_us, 0, 0)
         base = Base(piece.start, piece.end, [], name.key(folder))
         pages = self._cuts.items_in(moment, erased, plan, ALL_KEYS, _refuse)
         async for part in _parts(piece.start[:KEYSPACE_SIZE], pages):

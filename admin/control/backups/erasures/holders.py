@@ -8,14 +8,14 @@ from contextlib import suppress
 from typing import Literal, NamedTuple
 
 from admin.control.backups.cuts import Cuts, Lost
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.exports import ExportRow
 from catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, Window
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.erasures.rows import ErasureRow
 from catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.archive.erasures import has_changes_until
-from runtime.archive.formats import BaseName, Plan, backup_key, home_in
+from runtime.archive.formats import BaseName, Plan, backup_key, store_prefix_in
 from runtime.archive.listing import read_backup
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import NoSuchObject
@@ -33,17 +33,17 @@ class Holders:
     """Finds the holders in this cluster."""
 
     def __init__(
-        self, view: CatalogView, cuts: Cuts, home: Home, wall_clock: Callable[[], float]
+        self, view: CatalogView, cuts: Cuts, prefix: StorePrefix, wall_clock: Callable[[], float]
     ) -> None:
         self._view = view
         self._cuts = cuts
-        self._home = home
+        self._prefix = prefix
         self._wall_clock = wall_clock
 
     async def of(self, erasure: ErasureRow) -> list[Holder]:
         """Return the holders of an erasure's items. Raises `StoreError`, and `Damaged` for a manifest."""
         found = list(self._copies(erasure))
-        if self._home.given is not None:
+        if self._prefix.given is not None:
             found += [each async for each in self._backups(erasure)]
             found += await self._archive(erasure)
         return sorted(set(found))
@@ -55,15 +55,15 @@ class Holders:
         if plan.at_us <= erasure.at_us:
             return True
         for piece in plan.pieces:
-            if await has_changes_until(self._home.store, piece, plan.at_us, erasure.at_us):
+            if await has_changes_until(self._prefix.store, piece, plan.at_us, erasure.at_us):
                 return True
         return False
 
     async def _backups(self, erasure: ErasureRow) -> AsyncIterator[Holder]:
         """Yield the backups, also those that a catalog which was set back does not know."""
-        store, known = self._home.store, list(self._view.rows(BackupRow).values())
+        store, known = self._prefix.store, list(self._view.rows(BackupRow).values())
         rows = {row.manifest: row for row in known if row.manifest}
-        keys = {each.key async for each in store.objects(backup_key(self._home.folder, ""))}
+        keys = {each.key async for each in store.objects(backup_key(self._prefix.folder, ""))}
         for key in sorted(keys | rows.keys()):
             row = rows.get(key)
             if row is not None and row.table_name != erasure.table_name:
@@ -132,10 +132,10 @@ class Holders:
         for restore in view.rows(RestoreRow).values():
             if restore.status != "COMPLETED" or restore.started_ms > erased_ms:
                 continue
-            source = home_in(restore.moment.backup or restore.moment.folder)
+            source = store_prefix_in(restore.moment.backup or restore.moment.folder)
             if restore.table_name != erasure.table_name:
                 is_copy = restore.source_name == erasure.table_name
                 if is_copy and restore.table_id in view.tables_by_id:
                     yield Holder("table", restore.table_name)
-            elif source and source != self._home.folder:
+            elif source and source != self._prefix.folder:
                 yield Holder("cluster", source)

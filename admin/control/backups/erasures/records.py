@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.rows import Moment
@@ -17,7 +17,7 @@ from runtime.archive.erasures import (
     read_erasures,
     write_erasure,
 )
-from runtime.archive.formats import Damaged, erasures_prefix, home_in
+from runtime.archive.formats import Damaged, erasures_prefix, store_prefix_in
 from runtime.archive.identity import watch_identity
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 from runtime.objects.store import StoreError
@@ -35,10 +35,10 @@ class ErasureRecords(Reconciler):
 
     name = "records of erasures"
 
-    def __init__(self, catalog: CatalogClient, home: Home) -> None:
+    def __init__(self, catalog: CatalogClient, prefix: StorePrefix) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
         self._catalog = catalog
-        self._home = home
+        self._prefix = prefix
         self._read: dict[str, tuple[str, ErasureRow]] = {}  # by key: a copy's ETag and content
         self._learnt: set[str] = set()  # the keys of the copies that the catalog has been given
         catalog.watch(ErasureRow, self.schedule.wake)
@@ -46,24 +46,24 @@ class ErasureRecords(Reconciler):
 
     async def publish(self, row: ErasureRow) -> None:
         """Return once the store, if there is one, has a record. Raises `StoreError` and `Damaged`."""
-        if self._home.given is not None:
-            await write_erasure(self._home.store, self._home.folder, row)
+        if self._prefix.given is not None:
+            await write_erasure(self._prefix.store, self._prefix.folder, row)
 
     async def adopt(self, moment: Moment, table_name: str) -> None:
         """Make the records of a table this cluster's own, if the moment is another cluster's.
 
         Raises `StoreError`, `Damaged`, `CatalogUnavailable` and `WriteConflict`.
         """
-        source = home_in(moment.backup or moment.folder)
-        if source and source != self._home.folder:
-            for row in await read_erasures(self._home.store, source, table_name, 0):
+        source = store_prefix_in(moment.backup or moment.folder)
+        if source and source != self._prefix.folder:
+            for row in await read_erasures(self._prefix.store, source, table_name, 0):
                 await self._learn(row)
 
     async def reconcile(self) -> None:
         """Compare the two sides."""
-        if self._home.given is None:
+        if self._prefix.given is None:
             return
-        if self._home.why_not:
+        if self._prefix.why_not:
             self.schedule.run_again()
             return
         try:
@@ -73,9 +73,11 @@ class ErasureRecords(Reconciler):
             log.warning("the records of erasures are not copied", extra={"reason": str(error)})
 
     async def _compare(self) -> None:
-        store, home = self._home.store, self._home.folder
-        rows = {erasure_key(home, row): row for row in self._catalog.view.rows(ErasureRow).values()}
-        etags = {each.key: each.etag async for each in store.objects(erasures_prefix(home))}
+        store, prefix = self._prefix.store, self._prefix.folder
+        rows = {
+            erasure_key(prefix, row): row for row in self._catalog.view.rows(ErasureRow).values()
+        }
+        etags = {each.key: each.etag async for each in store.objects(erasures_prefix(prefix))}
         for key, row in rows.items():
             if key in etags and self._read.get(key) != (etags[key], row):
                 with suppress(Damaged):
@@ -83,7 +85,7 @@ class ErasureRecords(Reconciler):
             if self._read.get(key) != (etags.get(key), row):
                 await self.publish(row)
         if etags.keys() - rows.keys():
-            newest = set(await newest_keys(store, erasures_prefix(home)))
+            newest = set(await newest_keys(store, erasures_prefix(prefix)))
             # After a set-back, only an older copy may know when the erasure first ended.
             for key in sorted(etags.keys() - rows.keys(), reverse=True):
                 if key not in newest and key in self._learnt:

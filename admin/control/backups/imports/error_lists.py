@@ -1,7 +1,7 @@
 """The lists of imports' errors in the backup store, one JSON object a line, as DynamoDB sends them to CloudWatch.
 
-    HOME/imports/ID/parts/FIRST-END   the errors with these numbers, from 0, while the import runs
-    HOME/imports/ID/errors.jsonl      all of them, once it has read everything
+    PREFIX/imports/ID/parts/FIRST-END   the errors with these numbers, from 0, while the import runs
+    PREFIX/imports/ID/errors.jsonl      all of them, once it has read everything
 
 A part is written before the row that counts its errors. Parts may overlap after a crash, but every admin gives an
 error the same number. So no object ever gets another content, whoever writes it and however late.
@@ -13,7 +13,7 @@ from contextlib import suppress
 
 import msgspec
 
-from admin.control.backups.home import Home
+from admin.control.backups.store_prefix import StorePrefix
 from datamodel.files.records import Fault
 from runtime.objects.store import NoSuchBucket, NoSuchObject, StoreRefused
 
@@ -36,23 +36,23 @@ def error_line(import_arn: str, bucket: str, key: str, fault: Fault, *, quotes: 
 class ErrorLists:
     """Stores imports' error lists, if there is a store. Calls may be repeated, and may raise `StoreUnavailable`."""
 
-    def __init__(self, home: Home) -> None:
-        self._home = home
+    def __init__(self, prefix: StorePrefix) -> None:
+        self._prefix = prefix
 
     async def add(self, import_id: str, first: int, lines: Sequence[bytes]) -> None:
         """Write the errors from number `first` on."""
-        if lines and self._home.given is not None:
+        if lines and self._prefix.given is not None:
             key = f"{self._folder(import_id)}parts/{first:06d}-{first + len(lines):06d}"
             try:
-                await self._home.store.put(key, b"".join(lines))
+                await self._prefix.store.put(key, b"".join(lines))
             except (NoSuchBucket, StoreRefused) as error:
                 log.warning("errors of an import are not stored", extra={"reason": str(error)})
 
     async def join(self, import_id: str, count: int) -> str:
         """Make one object of the parts; returns its key, or "" if the store lacks some of the `count` errors."""
-        if self._home.given is None:
+        if self._prefix.given is None:
             return ""
-        store, folder = self._home.store, self._folder(import_id)
+        store, folder = self._prefix.store, self._folder(import_id)
         key = f"{folder}errors.jsonl"
         lines: list[bytes] = []
         try:
@@ -76,10 +76,10 @@ class ErrorLists:
 
     async def delete(self, import_id: str) -> None:
         """Delete all that an import has in the store."""
-        if self._home.given is not None:
-            store, folder = self._home.store, self._folder(import_id)
+        if self._prefix.given is not None:
+            store, folder = self._prefix.store, self._folder(import_id)
             with suppress(NoSuchBucket, StoreRefused):
                 await store.delete([each.key async for each in store.objects(folder)])
 
     def _folder(self, import_id: str) -> str:
-        return f"{self._home.folder}/imports/{import_id}/"
+        return f"{self._prefix.folder}/imports/{import_id}/"

@@ -29,7 +29,7 @@ from proto import replication_pb2, replication_pb2_grpc
 from proto.admin_pb2 import KeyAccount
 from proto.wire.key_messages import KeyReport
 from runtime.access.secret_cipher import SecretCipher
-from runtime.archive.formats import home_of
+from runtime.archive.formats import store_prefix_of
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.needs import (
@@ -61,12 +61,12 @@ class Accountant:
         context: AdminContext,
         secret_cipher: SecretCipher,
         store: EncryptedStore | None,
-        trusted_home: str,
+        trusted_prefixes: str,
     ) -> None:
-        self._context, self._secret_cipher, self._trusted_home = (
+        self._context, self._secret_cipher, self._trusted_prefixes = (
             context,
             secret_cipher,
-            trusted_home,
+            trusted_prefixes,
         )
         self._catalog, self._view = context.catalog, context.catalog.view
         self._survey = None if store is None else StoreSurvey(store, lambda: landmarks(self._view))
@@ -90,12 +90,12 @@ class Accountant:
         evidence = Evidence(
             context.region,
             context.account_id,
-            home_of(context.region, context.client.cluster_id),
+            store_prefix_of(context.region, context.client.cluster_id),
             [each.key_id for each in self._secret_cipher.master_keys()],
             [each for each in findings if isinstance(each, Need)],
             list(dict.fromkeys(each for each in findings if isinstance(each, str))),
             store,
-            self._trusted_home,
+            self._trusted_prefixes,
         )
         accounts = key_accounts(self._view, evidence)
         await self._withdraw_claims(before, evidence)
@@ -108,17 +108,17 @@ class Accountant:
         """
         if self._survey is None:
             return ""
-        own = home_of(self._context.region, self._context.client.cluster_id)
-        of_regions = tuple(home_of(name, "") for name, _ in self._regions())
+        own = store_prefix_of(self._context.region, self._context.client.cluster_id)
+        of_regions = tuple(store_prefix_of(name, "") for name, _ in self._regions())
 
-        def others(homes: Iterable[str]) -> list[str]:
-            return [each for each in homes if each != own and not each.startswith(of_regions)]
+        def others(prefixes: Iterable[str]) -> list[str]:
+            return [each for each in prefixes if each != own and not each.startswith(of_regions)]
 
         try:
             async with asyncio.timeout(WAIT_S):
-                for home in others(await self._survey.homes()):
-                    if key_id in await self._survey.master_keys_of(home):
-                        return f"is used by another cluster, whose backups are in {home}"
+                for prefix in others(await self._survey.store_prefixes()):
+                    if key_id in await self._survey.master_keys_of(prefix):
+                        return f"is used by another cluster, whose backups are in {prefix}"
         except (StoreError, TimeoutError):
             if others(key_history(self._view).homes):
                 return "may be used by another cluster, whose backups cannot be read now"

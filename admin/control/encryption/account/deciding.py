@@ -20,7 +20,7 @@ from catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKeysRo
 from catalog.kms.rows import KmsKey
 from catalog.tables.encryption import BUILT_IN
 from proto.admin_pb2 import KeyAccount, KeyNeeds
-from runtime.archive.formats import home_in, table_folder
+from runtime.archive.formats import store_prefix_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.forgeries import is_trusted
 from runtime.encryption.needs import (
@@ -110,8 +110,12 @@ def _store_needs(view: CatalogView, evidence: Evidence) -> Iterator[Need]:
             nameless.discard(place)
             yield from (Need(key, kind, name) for key in keys_at(place))
     for place in nameless:
-        home = home_in(place)
-        kind, name = (Kind.OBJECTS, place) if home == evidence.home else (Kind.OTHER_CLUSTER, home)
+        prefix = store_prefix_in(place)
+        kind, name = (
+            (Kind.OBJECTS, place)
+            if prefix == evidence.store_prefix
+            else (Kind.OTHER_CLUSTER, prefix)
+        )
         yield from (Need(key, kind, name) for key in keys_at(place))
 
 
@@ -129,7 +133,7 @@ def _listed_folders(view: CatalogView) -> Iterator[tuple[Kind, str, str]]:
             kind, name = Kind.CLUSTER_BACKUP, wholes[row.cluster_backup].name
         yield kind, name, row.manifest
         if (archive := view.rows(ArchiveRow).get(row_name(row.table_id))) is not None:
-            yield kind, name, table_folder(home_in(row.manifest), archive.table_uuid)
+            yield kind, name, table_folder(store_prefix_in(row.manifest), archive.table_uuid)
     for archive in view.rows(ArchiveRow).values():
         for window in archive.windows if archive.period_days else ():
             yield Kind.WINDOW, archive.table_name, window.folder
@@ -142,8 +146,8 @@ def _store_doubts(view: CatalogView, evidence: Evidence) -> Iterator[str]:
         yield f"the backup store: {StoreLacks(missing)}"
 
 
-def _gone(homes: Iterable[str]) -> Iterator[str]:
-    if names := some(homes):
+def _gone(prefixes: Iterable[str]) -> Iterator[str]:
+    if names := some(prefixes):
         yield f"the backups of other clusters may need it, and the store no longer shows them: {names}"
 
 
@@ -160,8 +164,8 @@ def _master_key_doubts(view: CatalogView, evidence: Evidence, key: str) -> Itera
     if is_changing_master_key(view):
         yield "the change to the cluster's master key has not ended"
     if evidence.store is not None:
-        seen = {home for home, given in key_history(view).homes.items() if key in given}
-        yield from _gone(seen - set(evidence.store.homes))
+        seen = {prefix for prefix, given in key_history(view).homes.items() if key in given}
+        yield from _gone(seen - set(evidence.store.store_prefixes))
 
 
 def _kms_key_doubts(
@@ -178,7 +182,7 @@ def _kms_key_doubts(
     store = evidence.store
     # A landmark shows that the store is the real one, and so that a missing folder was deleted.
     if store is not None and not store.first_keys:
-        yield from _gone(key_history(view).homes.keys() - set(store.homes))
+        yield from _gone(key_history(view).homes.keys() - set(store.store_prefixes))
 
 
 # --- claims of the catalog that the store refutes ---
@@ -192,7 +196,9 @@ def store_troubles(view: CatalogView, evidence: Evidence) -> Iterator[str]:
     # Until then, `PLAIN` may stand for unsigned objects that the sweep has yet to sign.
     places = evidence.store.outer.items() if encryption_row(view).refuses_unsigned else ()
     if plain := some(
-        place for place, keys in places if PLAIN in keys and home_in(place) == evidence.home
+        place
+        for place, keys in places
+        if PLAIN in keys and store_prefix_in(place) == evidence.store_prefix
     ):
         yield f"the backup store has plain or unsigned objects, which may be forged, in {plain}"
 
@@ -206,9 +212,13 @@ def refuted_claims(
     count: those under a master key that is not given, and plain ones that are refused.
     """
     places = {} if evidence.store is None else evidence.store.outer
-    own = {place: keys for place, keys in places.items() if home_in(place) == evidence.home}
+    own = {
+        place: keys
+        for place, keys in places.items()
+        if store_prefix_in(place) == evidence.store_prefix
+    }
     convertible = set(evidence.given) - {master_key_id}
-    if is_trusted(evidence.home, evidence.trusted_home):
+    if is_trusted(evidence.store_prefix, evidence.trusted_prefixes):
         convertible.add(PLAIN)
     row = encryption_row(view)
     if row.store_key_id == master_key_id and any(keys & convertible for keys in own.values()):
@@ -217,6 +227,6 @@ def refuted_claims(
     for place, keys in own.items():
         by_table[place.rpartition("/")[0]].update(key for key in keys if not is_master_key(key))
     for table in view.rows(TableKeysRow).values():
-        found = by_table[table_folder(evidence.home, table.table_uuid)]
+        found = by_table[table_folder(evidence.store_prefix, table.table_uuid)]
         if table.is_settled and found - {table.keys[-1].kms_key.arn}:
             yield replace(table, is_settled=False, version=table.version + 1)

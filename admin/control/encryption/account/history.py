@@ -6,8 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.home import Home
-from admin.control.encryption.account.survey import cluster_homes
+from admin.control.backups.store_prefix import StorePrefix
+from admin.control.encryption.account.survey import cluster_prefixes
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.access_rows import CLUSTER, KeyringRow
@@ -15,7 +15,7 @@ from catalog.backups.rows import RestoreRow
 from catalog.kms.encryption_rows import KeyHistoryRow, TableKeysRow
 from catalog.tables.encryption import KeyName
 from runtime.access.secret_cipher import SecretCipher
-from runtime.archive.formats import home_in
+from runtime.archive.formats import store_prefix_in
 from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update
 from runtime.encryption.needs import key_history
 from runtime.objects.store import StoreError
@@ -29,7 +29,7 @@ STORE_TIMEOUT_S: Final = 10.0
 """How long the listing of the store may take. A store that hangs must not keep KMS keys from being recorded."""
 KEYS_MAX: Final = 500
 """How many keys of each kind are remembered, to keep the row small. A forgotten key is never released."""
-HOMES_MAX: Final = 100
+PREFIXES_MAX: Final = 100
 """How many other clusters are remembered. Beyond that, the first ones are no longer missed in the store."""
 
 
@@ -50,14 +50,16 @@ def _write(row: KeyHistoryRow) -> RowWrite:
 
 
 def with_sightings(
-    row: KeyHistoryRow, kms_keys: Iterable[KeyName], homes: Iterable[str], given: Sequence[str]
+    row: KeyHistoryRow, kms_keys: Iterable[KeyName], prefixes: Iterable[str], given: Sequence[str]
 ) -> KeyHistoryRow:
-    """Return the history with these KMS keys, and with these homes as seen while these master keys are given."""
-    seen = {home: tuple(sorted({*row.homes.get(home, ()), *given})) for home in sorted(homes)}
+    """Return the history with these KMS keys, and these prefixes as seen while these master keys are given."""
+    seen = {
+        prefix: tuple(sorted({*row.homes.get(prefix, ()), *given})) for prefix in sorted(prefixes)
+    }
     return replace(
         row,
         kms_keys=tuple(dict.fromkeys((*row.kms_keys, *kms_keys)))[-KEYS_MAX:],
-        homes=dict(list((row.homes | seen).items())[-HOMES_MAX:]),
+        homes=dict(list((row.homes | seen).items())[-PREFIXES_MAX:]),
     )
 
 
@@ -66,12 +68,14 @@ class KeyHistoryReconciler(Reconciler):
 
     name = "history of keys"
 
-    def __init__(self, catalog: CatalogClient, secret_cipher: SecretCipher, home: Home) -> None:
+    def __init__(
+        self, catalog: CatalogClient, secret_cipher: SecretCipher, prefix: StorePrefix
+    ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
-        self._catalog, self._secret_cipher, self._home = catalog, secret_cipher, home
+        self._catalog, self._secret_cipher, self._prefix = catalog, secret_cipher, prefix
         # What was seen and is not stored yet. A table may have left its key again before the next run.
         self._kms_keys: dict[KeyName, None] = {}
-        self._homes: set[str] = set()
+        self._store_prefixes: set[str] = set()
 
         def handle_keys(old: TableKeysRow | None, new: TableKeysRow | None) -> None:
             names = [key.kms_key for row in (old, new) if row is not None for key in row.keys]
@@ -83,7 +87,7 @@ class KeyHistoryReconciler(Reconciler):
 
         def handle_restore(old: RestoreRow | None, new: RestoreRow | None) -> None:
             if old is None and new is not None and new.status == "IN_PROGRESS":
-                self._homes.add(home_in(new.moment.backup or new.moment.folder))
+                self._store_prefixes.add(store_prefix_in(new.moment.backup or new.moment.folder))
                 self.schedule.wake()
 
         catalog.watch(TableKeysRow, handle_keys)
@@ -93,14 +97,14 @@ class KeyHistoryReconciler(Reconciler):
     async def reconcile(self) -> None:
         """Add the KMS keys and the other clusters that were seen since the last run to the history."""
         given = [each.key_id for each in self._secret_cipher.master_keys()]
-        if given and not self._home.why_not:
+        if given and not self._prefix.why_not:
             with suppress(StoreError, TimeoutError):  # a store that is away shows nothing new
                 async with asyncio.timeout(STORE_TIMEOUT_S):
-                    self._homes.update(await cluster_homes(self._home.store))
-        kms_keys, homes = list(self._kms_keys), set(self._homes)
-        others = homes - {"", self._home.folder} if not self._home.why_not else ()
+                    self._store_prefixes.update(await cluster_prefixes(self._prefix.store))
+        kms_keys, prefixes = list(self._kms_keys), set(self._store_prefixes)
+        others = prefixes - {"", self._prefix.folder} if not self._prefix.why_not else ()
         row = key_history(self._catalog.view)
         if (following := with_sightings(row, kms_keys, others, given)) != row:
             await self._catalog.write([_write(following)])
         self._kms_keys = {each: None for each in self._kms_keys if each not in kms_keys}
-        self._homes -= homes
+        self._store_prefixes -= prefixes

@@ -14,7 +14,7 @@ from admin.control.encryption.account.evidence import StoreContents
 from admin.control.encryption.landmarks import Landmark, Lookout
 from catalog.kms.rows import KmsKey, master_key_ids
 from runtime.archive.formats import Damaged, NewerArchive
-from runtime.archive.listing import homes, read_object
+from runtime.archive.listing import read_object, store_prefixes
 from runtime.encryption.needs import sealed_under
 from runtime.encryption.objects import EncryptedStore, KeyMissing
 from runtime.objects.store import (
@@ -31,7 +31,7 @@ READS_AT_ONCE: Final = 8
 RUN_OBJECTS: Final = 64
 """The mean length of a run. The cache takes about 300 bytes for each, so 5 MB for a million objects."""
 
-_FOLDERS_OF_A_HOME: Final = frozenset(
+_FOLDERS_OF_A_CLUSTER: Final = frozenset(
     {"archives", "backups", "clusters", "erasures", "kms", "tables"}
 )
 
@@ -47,12 +47,12 @@ class _Keys(NamedTuple):
     is_final: bool = True
 
 
-async def cluster_homes(store: ObjectStore) -> list[str]:
+async def cluster_prefixes(store: ObjectStore) -> list[str]:
     """Return the folders of the store that hold a cluster's backups. Exports, for example, may lie beside them."""
     return [
-        home
-        for home in await homes(store)
-        if not _FOLDERS_OF_A_HOME.isdisjoint(await store.folders(f"{home}/"))
+        prefix
+        for prefix in await store_prefixes(store)
+        if not _FOLDERS_OF_A_CLUSTER.isdisjoint(await store.folders(f"{prefix}/"))
     ]
 
 
@@ -81,9 +81,9 @@ class StoreSurvey:
             lookout, used = Lookout(self._store, self._landmarks), set()
             outer: defaultdict[str, set[str]] = defaultdict(set)
             inner: defaultdict[str, set[str]] = defaultdict(set)
-            found = await cluster_homes(self._store)
-            for home in found:
-                async for run in self._runs(home, lookout):
+            found = await cluster_prefixes(self._store)
+            for prefix in found:
+                async for run in self._runs(prefix, lookout):
                     digest = blake2b(repr(run).encode(), digest_size=16).digest()
                     keys = self._cache.get(digest) or await self._read_run(run, lookout)
                     if keys.is_final:
@@ -94,24 +94,24 @@ class StoreSurvey:
                     self.count += len(run)
             if lookout.first_keys:
                 await lookout.check_is_there()
-            if await cluster_homes(self._store) != found:
+            if await cluster_prefixes(self._store) != found:
                 raise StoreUnavailable("folders of clusters came or went while it was read")
             self._cache = {digest: self._cache[digest] for digest in used}
             return StoreContents(found, dict(outer), dict(inner), lookout.first_keys)
 
-    async def homes(self) -> list[str]:
+    async def store_prefixes(self) -> list[str]:
         """Return the folders of all clusters. Raises `StoreError`."""
-        return await cluster_homes(self._store)
+        return await cluster_prefixes(self._store)
 
-    async def master_keys_of(self, home: str) -> set[str]:
+    async def master_keys_of(self, prefix: str) -> set[str]:
         """Return the keys that the first objects in each folder of a cluster need. Raises `StoreError`.
 
         A rotation rewrites all of them, so they show the cluster's present master key.
         """
         keys: set[str] = set()
-        for folder in await self._store.folders(f"{home}/"):
+        for folder in await self._store.folders(f"{prefix}/"):
             run = []
-            async with aclosing(self._listed(f"{home}/{folder}/")) as listing:
+            async with aclosing(self._listed(f"{prefix}/{folder}/")) as listing:
                 async for listed in listing:
                     run.append(listed)
                     if len(run) == RUN_OBJECTS:
@@ -124,9 +124,9 @@ class StoreSurvey:
         async for listed in self._store.objects(prefix):
             yield listed
 
-    async def _runs(self, home: str, lookout: Lookout) -> AsyncIterator[list[Listed]]:
+    async def _runs(self, prefix: str, lookout: Lookout) -> AsyncIterator[list[Listed]]:
         run: list[Listed] = []
-        async for listed in self._store.objects(f"{home}/"):
+        async for listed in self._store.objects(f"{prefix}/"):
             lookout.note(listed.key)
             is_cut = crc32(listed.key.encode()) % RUN_OBJECTS == 0
             if run and (is_cut or _place(listed.key) != _place(run[0].key)):

@@ -1,13 +1,14 @@
 """The job that makes a strong table regional again, in the one region that keeps it.
 
     make_regional   begin -> place -> open -> copy <-> fence -> close -> done
-                    begin:        the stretch table records its changes, and the home's row is loading
+                    begin:        the stretch table records its changes, and the target region's row is loading
                     place, open:  as for any new table, with as many partitions as the stretch table has
-                    copy, fence:  see `handover`. They end with the commit point: the home's row loses `strong`
+                    copy, fence:  see `handover`. They end with the commit point: the target region's row loses
+                    `strong`
                     close:        the stretch row gets the phase ENDED
 
-The home may still have the partitions that the table left when it became strong, for the sake of their stream. New
-ones could not have the same keys. So the old ones are loaded again, and keep the shards of that stream.
+The target region may still have the partitions that the table left when it became strong, for the sake of their
+stream. New ones could not have the same keys. So the old ones are loaded again, and keep the shards of that stream.
 """
 
 import logging
@@ -29,7 +30,7 @@ from catalog.strong_tables.conversions import (
     ended_stretch_row,
     has_ended,
     leaving_target,
-    left_home_row,
+    left_target_row,
     opened_row,
     why_unsettled,
 )
@@ -58,37 +59,37 @@ class LeavingJobs:
         if job.step == Step.CLOSE:
             await self._end_stretch_row(job)
             return None
-        home = await self._catalog.fetch_table(job.table_name)
+        target = await self._catalog.fetch_table(job.table_name)
         if (
-            home is None
-            or home.table_id != job.table_id
-            or home.strong is None
-            or home.status == "DELETING"
+            target is None
+            or target.table_id != job.table_id
+            or target.strong is None
+            or target.status == "DELETING"
         ):
             await self._catalog.write([remove(job)])
             return None
         if job.step == Step.PLACE:
-            return await self._partitions.place_next(job, home, {}, Step.OPEN)
+            return await self._partitions.place_next(job, target, {}, Step.OPEN)
         if job.step == Step.OPEN:
-            return await self._open(job, home)
+            return await self._open(job, target)
         if job.step == Step.FENCE:
             # Probe: a conversion to regional finds the fence of an earlier attempt.
             return await self._around.advance(job, Step.COPY)
-        stretch = _source(home, await self._fetch_stretch_row(job))
+        stretch = _source(target, await self._fetch_stretch_row(job))
         if job.step == Step.BEGIN:
-            return await self._begin(job, home, stretch)
+            return await self._begin(job, target, stretch)
         if stretch.is_fenced:
             await self._around.set_fence(job, self._around.other, stretch, is_fenced=False)
             return job
-        return await self._hand_over(job, home, stretch)
+        return await self._hand_over(job, target, stretch)
 
     def _under_way(self) -> Iterator[str]:
         """Yield the tables that are coming here. A request changes only the stretch row; its job comes later."""
         for name, stretch in self._stretch.view.tables.items():
-            home = self._catalog.view.tables.get(name)
-            if home is not None and home.status != "DELETING":
+            target = self._catalog.view.tables.get(name)
+            if target is not None and target.status != "DELETING":
                 with suppress(NotYet):
-                    yield _source(home, stretch).name
+                    yield _source(target, stretch).name
 
     async def _fetch_stretch_row(self, job: JobRow) -> TableDescription | None:
         try:
@@ -97,15 +98,15 @@ class LeavingJobs:
             raise NotYet("the stretch cluster does not answer") from error
 
     async def _begin(
-        self, job: JobRow, home: TableDescription, stretch: TableDescription
+        self, job: JobRow, target: TableDescription, stretch: TableDescription
     ) -> JobRow:
         view = self._catalog.view
-        earlier = [kind.job_id(home.table_id) for kind in (MAKE_STRONG, RETIRE_PARTITIONS)]
-        if any(job_id in view.jobs for job_id in earlier) or home.archive:
+        earlier = [kind.job_id(target.table_id) for kind in (MAKE_STRONG, RETIRE_PARTITIONS)]
+        if any(job_id in view.jobs for job_id in earlier) or target.archive:
             raise Waits("the partitions that it left when it became strong are being closed")
         if reason := why_unsettled(stretch):
             raise Waits(reason)
-        old_rows = await self._catalog.fetch_partitions(home.table_id)
+        old_rows = await self._catalog.fetch_partitions(target.table_id)
         if any(row.index for row in old_rows):
             await close_partitions(self._around, self._partitions, job, keeps_items=True)
             return await self._around.advance(job, Step.BEGIN)
@@ -118,32 +119,32 @@ class LeavingJobs:
             args |= FROM_THE_START.args()
         if counts:
             args |= placing_args(counts)
-        loading = leaving_target(home, stretch, has_old_items=bool(old_rows))
+        loading = leaving_target(target, stretch, has_old_items=bool(old_rows))
         writes = [update(loading), *map(no_job, earlier)]
         return await self._around.advance(job, Step.PLACE if counts else Step.OPEN, writes, args)
 
-    async def _open(self, job: JobRow, home: TableDescription) -> JobRow:
-        rows = await self._catalog.fetch_partitions(home.table_id)
+    async def _open(self, job: JobRow, target: TableDescription) -> JobRow:
+        rows = await self._catalog.fetch_partitions(target.table_id)
         has_old_items = stored_progress(job).sweeps
         if new_rows := [row for row in rows if row.index or not has_old_items]:
             await self._partitions.open(job, new_rows)
         if has_old_items:
-            await self._partitions.configure(home)
-        return await self._around.advance(job, Step.COPY, [update(opened_row(home))])
+            await self._partitions.configure(target)
+        return await self._around.advance(job, Step.COPY, [update(opened_row(target))])
 
     async def _hand_over(
-        self, job: JobRow, home: TableDescription, stretch: TableDescription
+        self, job: JobRow, target: TableDescription, stretch: TableDescription
     ) -> JobRow:
-        handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
+        handover = Handover(self._around, job, target, stretch, partial(self._why_wait, target))
         await handover.run(self._together)
         while True:
-            loaded = await self._catalog.fetch_table(home.name)
-            if loaded is None or loaded.table_id != home.table_id or loaded.status == "DELETING":
+            loaded = await self._catalog.fetch_table(target.name)
+            if loaded is None or loaded.table_id != target.table_id or loaded.status == "DELETING":
                 return handover.job
-            stretch = _source(loaded, self._stretch.view.tables.get(home.name))
+            stretch = _source(loaded, self._stretch.view.tables.get(target.name))
             now_ms = self._around.now_ms()
             left, streams = await hand_over_stream(
-                self._around, left_home_row(loaded, stretch, now_ms), stretch, now_ms
+                self._around, left_target_row(loaded, stretch, now_ms), stretch, now_ms
             )
             writes = [*self._around.with_rules(left), *streams]
             try:
@@ -152,10 +153,10 @@ class LeavingJobs:
                 if 0 in error.failed:
                     raise  # else only the row or its stream has changed, by a tag for instance
 
-    def _why_wait(self, home: TableDescription) -> str:
+    def _why_wait(self, target: TableDescription) -> str:
         """Return what of the stretch row the fence waits for. Raises `NotYet` if it is the source no longer."""
-        stretch = _source(home, self._stretch.view.tables.get(home.name))
-        if stretch.next_index_number != home.next_index_number:
+        stretch = _source(target, self._stretch.view.tables.get(target.name))
+        if stretch.next_index_number != target.next_index_number:
             return "the table has got another index since its conversion began"
         return why_unsettled(stretch)
 
@@ -174,12 +175,12 @@ class LeavingJobs:
         await self._catalog.write([remove(job)])
 
 
-def _source(home: TableDescription, stretch: TableDescription | None) -> TableDescription:
-    """Return the stretch row. Raises `NotYet` unless it is leaving for the region of the home's row."""
-    if stretch is None or not belong_together(home, stretch) or has_ended(stretch):
+def _source(target: TableDescription, stretch: TableDescription | None) -> TableDescription:
+    """Return the stretch row. Raises `NotYet` unless it is leaving for the region of `target`."""
+    if stretch is None or not belong_together(target, stretch) or has_ended(stretch):
         raise NotYet("the stretch cluster does not have the table")
-    assert home.strong is not None, "the rows belong together"
+    assert target.strong is not None, "the rows belong together"
     assert stretch.strong is not None, "the rows belong together"
-    if (stretch.strong.phase, stretch.strong.home) != ("LEAVING", home.strong.region):
+    if (stretch.strong.phase, stretch.strong.home) != ("LEAVING", target.strong.region):
         raise NotYet("the stretch cluster does not want the table to come here any more")
     return stretch

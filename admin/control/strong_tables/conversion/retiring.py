@@ -1,4 +1,4 @@
-"""Closes the partitions that a table has left in its home region when it became strong.
+"""Closes the partitions that a table has left in its source region when it became strong.
 
     retire_partitions   close -> done
 

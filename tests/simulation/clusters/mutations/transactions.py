@@ -184,7 +184,7 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "reads in one round": (ReadTransaction, "_look", _end_after_one_round),
     "changing items read": (storagenode.replicas.reads.transactional_reads, "CHANGING", 1),
     "tokens known to one leader": (LeaderTransactions, "_remembered", _forget_tokens),
-    "tokens have no home": (WriteTransaction, "_add_home", lambda self: True),
+    "tokens have no partition": (WriteTransaction, "_add_token_partition", lambda self: True),
     "tokens not remembered": (Transactions, "change", _change_without(Remembered)),
     "answered before it can be seen": (WriteTransaction, "_commit", _answer_before_the_others),
     "forgotten before it is done": (TransactionResolver, "_commit", _believe_it_done),

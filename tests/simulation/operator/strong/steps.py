@@ -150,23 +150,27 @@ class Operator:
 
     # --- conversions ---
 
-    def convert(self, home="", meanwhile=lambda: None):
+    def convert(self, converting="", meanwhile=lambda: None):
         """Make the table strong, or regional again."""
         regions, was_strong = self.regions, self.is_strong
         if was_strong:
-            home = home or self.rng.choice([A, A, *self.replicas])
-            regions.must(home, "UpdateTable", **regional_request(NAME, home, self.witness))
-            self.replicas = [home]
+            converting = converting or self.rng.choice([A, A, *self.replicas])
+            regions.must(
+                converting, "UpdateTable", **regional_request(NAME, converting, self.witness)
+            )
+            self.replicas = [converting]
         else:
-            (home,) = self.replicas
-            self.witness = self.rng.choice(("", C)) if home != C else ""
-            regions.must(home, "UpdateTable", **strong_request(NAME, home, self.witness))
+            (converting,) = self.replicas
+            self.witness = self.rng.choice(("", C)) if converting != C else ""
+            regions.must(
+                converting, "UpdateTable", **strong_request(NAME, converting, self.witness)
+            )
             self.replicas = [region for region in REGIONS if region != self.witness]
         meanwhile()
         self.await_table()
         self.cluster_backups = {}
         if was_strong:
-            self._drop_replicas(set(REGIONS) - {home})
+            self._drop_replicas(set(REGIONS) - {converting})
 
     def _drop_replicas(self, gone):
         """A replica takes its settings and its times with it. Its region still sees the backups."""

@@ -209,12 +209,12 @@ def test_a_restored_cluster_keeps_expired_items_for_the_pause():
     with shop() as old:
         old.write(life_s=15)
         assert old.quorate("backup", "last").code == 0
-        home = old.nodes[0].product.core.cluster_id()
+        prefix = old.nodes[0].product.core.cluster_id()
         old.destroy()
         old.wait(15.0)
         new = old.another()
         new.written, began = old.written, new.world.now
-        assert new.quorate("restore", "--from", home, "--backup", "last", patience_s=90).code == 0
+        assert new.quorate("restore", "--from", prefix, "--backup", "last", patience_s=90).code == 0
         assert_expiry_waits(new, began)
 
 

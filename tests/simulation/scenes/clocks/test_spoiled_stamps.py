@@ -21,11 +21,11 @@ def test_a_backup_restored_on_a_new_cluster_has_all_items_and_right_stamps():
         registry = old.nodes[0].product.core.platform.registry
         assert registry.get_sample_value("quorate_storagenode_stamps_ahead_seconds") > YEAR_S - 60
         assert old.quorate("backup", "last").code == 0
-        home = old.nodes[0].product.core.cluster_id()
+        prefix = old.nodes[0].product.core.cluster_id()
         old.destroy()
 
         new = old.another()
-        result = new.quorate("restore", "--from", home, "--backup", "last", patience_s=90)
+        result = new.quorate("restore", "--from", prefix, "--backup", "last", patience_s=90)
         assert result.code == 0, result
         new.written = old.written
         assert new.keys_in(TABLE) == old.written

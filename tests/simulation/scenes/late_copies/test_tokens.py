@@ -85,7 +85,7 @@ class Shop:
         _, got = self.counters.call("GetItem", self._account | {"ConsistentRead": True})
         return int(got["Item"]["n"]["N"])
 
-    def homes(self) -> list:
+    def token_partitions(self) -> list:
         return self.view.partitions(self.view.tables[TOKENS_TABLE].table_id).rows
 
 
@@ -138,10 +138,10 @@ def test_a_token_names_one_request(counters, monkeypatch, operation, has_intents
         assert shop.charged() == count
 
 
-def test_each_scenario_notices_that_nobody_asks_the_home(counters):
+def test_each_scenario_notices_that_nobody_asks_the_token_partition(counters):
     shop = Shop(counters)
     unasked = TokenLookup, "start", lambda self, *_: self._then(None)
-    with mutated((TRANSACTION_MUTATIONS["tokens have no home"], unasked)):
+    with mutated((TRANSACTION_MUTATIONS["tokens have no partition"], unasked)):
         for scenario in SCENARIOS:
             with pytest.raises(AssertionError, match="harm"):
                 scenario(shop)
@@ -151,7 +151,7 @@ def test_the_token_of_an_older_router_is_found_and_its_success_waits_for_all_par
     shop = Shop(counters)
     with mutated(((JointRoutes, "is_worth_trying", no), (TransactionResolver, "look", nothing))):
         counters.takers[COMMIT] = nothing
-        with mutated((TRANSACTION_MUTATIONS["tokens have no home"],)):
+        with mutated((TRANSACTION_MUTATIONS["tokens have no partition"],)):
             shop.begin("old", "entry")
             counters.wait(lambda: not counters.takers)
         shop.add_index()
@@ -175,7 +175,7 @@ def test_only_the_first_transaction_with_a_token_needs_the_catalog(counters):
     assert counters.values() == (3, 3)
 
 
-def test_a_busy_home_is_not_throttled_but_split_and_forgets_in_the_end(counters):
+def test_a_busy_token_partition_is_not_throttled_but_split_and_forgets_in_the_end(counters):
     def stored() -> list[int]:
         return [len(list(node.machine.engine.iterate(TOKENS, TOKENS + b"\xff"))) for node in nodes]
 
@@ -185,16 +185,16 @@ def test_a_busy_home_is_not_throttled_but_split_and_forgets_in_the_end(counters)
         counters.cluster.admins[0],
         [],
     )
-    (home,) = shop.homes()
+    (token_partition,) = shop.token_partitions()
     for node in nodes:
-        load = node.replicas[home.group].status.load
+        load = node.replicas[token_partition.group].status.load
         load.write_mark.rate = load.write_mark.depth = 1
         load.write_mark.stop = load.writes + 1
     tokens = [str(number) for number in range(2 * SAMPLES_MIN)]
     assert {shop.buy(token) for token in tokens} == {""}
-    job = leave_split(admin.product.catalog, home, 0, reason="writes", by_load=True)
+    job = leave_split(admin.product.catalog, token_partition, 0, reason="writes", by_load=True)
     admin.post(lambda: tasks.append(admin.loop.create_task(job)))
-    while len(shop.homes()) == 1:
+    while len(shop.token_partitions()) == 1:
         assert shop.buy(tokens.pop(), "other") == MISMATCH
         counters.world.run(counters.world.now + 0.05)
     assert {shop.buy(token, "other") for token in tokens[:20]} == {MISMATCH}
@@ -213,8 +213,12 @@ def test_tokens_spread_over_new_copysets_and_are_remembered(tmp_path, monkeypatc
         return {frozenset(each.node_id for each in row.replicas) for row in rows}
 
     def is_spread() -> bool:
-        homes = places(shop.homes())
-        return len(homes) == 2 and len(frozenset().union(*homes)) == 6 and not shop.view.jobs
+        token_partitions = places(shop.token_partitions())
+        return (
+            len(token_partitions) == 2
+            and len(frozenset().union(*token_partitions)) == 6
+            and not shop.view.jobs
+        )
 
     monkeypatch.setattr(processes, "TOKENS_KEPT_S", 600.0)
     with calm_cluster(tmp_path, 0.0005) as (world, cluster):

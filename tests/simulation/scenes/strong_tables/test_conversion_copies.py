@@ -33,21 +33,21 @@ def fence_held_back():
 
 def test_both_sides_split_during_the_copy_and_the_table_comes_back_to_its_old_partitions():
     with converting(40) as work:
-        regions, home = work.regions, work.regions.clusters[A]
-        work.split(home)
+        regions, regional = work.regions, work.regions.clusters[A]
+        work.split(regional)
         work.begin()
         for convert, why_not in (
             (regions.make_strong, lambda: regions.why_not_strong(TABLE)),
             (regions.make_regional, lambda: regions.why_not_regional(TABLE, A)),
         ):
-            before = {each.group_id for each in leaders(home)}
+            before = {each.group_id for each in leaders(regional)}
             with fence_held_back():
                 convert(TABLE, A, wait=False)
                 regions.until(lambda: work.job() and stored_progress(work.job()).positions)
-                for cluster in (home, regions.stretch, home):
+                for cluster in (regional, regions.stretch, regional):
                     work.split(cluster)
             regions.wait(why_not, "not-converted")
-            assert before < {each.group_id for each in leaders(home)}
+            assert before < {each.group_id for each in leaders(regional)}
         work.end()
 
 
@@ -108,8 +108,8 @@ def test_a_target_that_lacks_items_is_not_committed_but_compared_anew():
 
 def test_at_the_commit_point_indexes_are_whole_and_the_clocks_of_the_target_are_past_the_source():
     with converting(40) as work:
-        regions, home, rounds = work.regions, work.regions.clusters[A], []
-        for node in home.nodes:
+        regions, regional, rounds = work.regions, work.regions.clusters[A], []
+        for node in regional.nodes:
             node.wall_offset_s += 20
         copy_round = Copier.copy_round
 
@@ -121,7 +121,7 @@ def test_at_the_commit_point_indexes_are_whole_and_the_clocks_of_the_target_are_
         with mock.patch.object(Copier, "copy_round", counting):
             regions.make_strong(TABLE, A, wait=False)
             regions.until(lambda: work.step() == Step.COMMIT)
-        source, target = leaders(home), leaders(regions.stretch)
+        source, target = leaders(regional), leaders(regions.stretch)
         assert all(each.indexed == each.feed_position for each in target)
         entries = sum(each.item_count for each in leaders(regions.stretch, of_index=True))
         assert (
@@ -141,13 +141,13 @@ def test_items_expire_after_both_conversions_and_what_is_left_behind_is_closed()
         mock.patch.object(retiring, "INTERVAL_S", 0.5),
         converting() as work,
     ):
-        regions, home, places = work.regions, work.regions.clusters[A], set()
+        regions, regional, places = work.regions, work.regions.clusters[A], set()
         expiry = {"Enabled": True, "AttributeName": "until"}
         regions.must(A, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)
-        regions.until(lambda: not home.view.jobs)
+        regions.until(lambda: not regional.view.jobs)
 
         def expires_after(convert):
-            until = {"N": str(int(home.nodes[0].wall_s() + 8))}
+            until = {"N": str(int(regional.nodes[0].wall_s() + 8))}
             regions.must(A, "PutItem", TableName=TABLE, Item=key_of("brief") | {"until": until})
             convert(TABLE, A)
             assert "brief" in work.scan(ConsistentRead=True)
@@ -159,7 +159,9 @@ def test_items_expire_after_both_conversions_and_what_is_left_behind_is_closed()
 
         with catalog_writes_of_conversions(noting):
             expires_after(regions.make_strong)
-            regions.until(lambda: not home.view.groups() and len(home.nodes[0].replicas) == 1)
+            regions.until(
+                lambda: not regional.view.groups() and len(regional.nodes[0].replicas) == 1
+            )
         assert "retire" in places
         expires_after(regions.make_regional)
         work.check()

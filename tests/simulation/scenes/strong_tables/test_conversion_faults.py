@@ -192,7 +192,7 @@ def test_a_fence_counts_only_once_the_partitions_have_it():
         assert work.step() == Step.FENCE
         assert 0.0 < work.longest_wait_s < 1.0
         regions.until(lambda: work.step() == Step.CLOSE)
-        # The home is given up for lost just now, and its successor needs the strong table.
+        # The converting region is given up for lost just now, and its successor needs the strong table.
         regions.clusters[A].admins[0].pause(1.5)
         admin = next(each for each in stretch.admins if each.product.lease.is_held)
         row = stretch.view.tables[TABLE]

@@ -125,7 +125,7 @@ def test_an_interrupted_replacement_is_not_finished_with_a_region_that_stays():
         assert item_in(regions, A) == item_of("a", 1)
 
 
-def test_a_table_whose_home_is_lost_behind_the_fence_becomes_regional_in_the_new_region():
+def test_a_table_whose_converting_region_is_lost_behind_the_fence_becomes_regional_in_the_new_region():
     with three_regions() as regions:
         with_item(regions)
         regions.make_regional(TABLE, A, wait=False)

@@ -124,16 +124,16 @@ def test_a_stretch_cluster_that_has_gone_back_waits_for_the_region_that_has_the_
 
 def test_a_region_that_has_gone_back_waits_for_the_stretch_cluster():
     with with_table(nodes={A: 3}) as regions:
-        home = regions.clusters[A]
-        survivor, *lost = home.nodes
+        regional = regions.clusters[A]
+        survivor, *lost = regional.nodes
         regions.create(A, definition("regional", 1, has_indexes=False))
         stop(survivor)
         regions.make_strong(TABLE, A)
         put(regions, B, "new")
-        stop(*regions.stretch.nodes, *home.routers, *home.admins)
-        recover(regions, home, lost)
-        start(*home.routers, *home.admins)
-        regions.until(lambda: home.admins[0].product.lease.is_held)
+        stop(*regions.stretch.nodes, *regional.routers, *regional.admins)
+        recover(regions, regional, lost)
+        start(*regional.routers, *regional.admins)
+        regions.until(lambda: regional.admins[0].product.lease.is_held)
         regions.run(3.0)
         assert is_write_refused(regions, A)
         assert regions.call(A, "Scan", TableName=TABLE)[0] == 503
@@ -148,18 +148,18 @@ def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
     has_work = StretchFounding.has_work.fget
     with mutated(((StretchFounding, "has_work", unmarked),)), with_table(nodes={A: 3}) as regions:
         assert HAS_STRETCH not in regions.clusters[A].view.settings
-        home = regions.clusters[A]
+        regional = regions.clusters[A]
         stop(*regions.stretch.nodes)
-        recover(regions, home, home.nodes[1:])
+        recover(regions, regional, regional.nodes[1:])
         regions.must(
             A, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Create": {"RegionName": B}}]
         )
         regions.until(lambda: TABLE in regions.clusters[B].view.tables)
-        assert home.view.tables[TABLE].quarantine is not None
+        assert regional.view.tables[TABLE].quarantine is not None
         start(*regions.stretch.nodes)
         regions.until(lambda: regions.clusters[B].view.tables[TABLE].for_clients.serves_items)
         put(regions, B, "new")
-        regions.until(lambda: home.view.tables[TABLE].replication.replica(B).status == "ACTIVE")
+        regions.until(lambda: regional.view.tables[TABLE].replication.replica(B).status == "ACTIVE")
         assert names_in(regions, B) == {"old", "new"}
         regions.run(3.0)
         assert names_in(regions, A) == {"old", "new"}

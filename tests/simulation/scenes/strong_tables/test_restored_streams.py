@@ -28,14 +28,14 @@ def test_a_mapping_gets_the_writes_after_a_restore_of_the_stretch_cluster():
     with mutated(PATCHES), three_regions() as regions:
         regions.world.archive_store = MemoryStore()
         regions.world.after_turn = lambda _: None  # its checks assume that no disk is lost for good
-        stretch, home = Operated(regions, regions.stretch, "stretch"), regions.clusters[A]
-        admin, target = home.admins[0], Target()
+        stretch, converting = Operated(regions, regions.stretch, "stretch"), regions.clusters[A]
+        admin, target = converting.admins[0], Target()
         regions.world.http_servers["target", 80] = target
         admin.options = replace(admin.options, triggers=OPTIONS)
         scene = Scene(regions)
         regions.make_strong(TABLE, A)
         scene.await_status(A, scene.switch(A, STREAM), "ENABLED")
-        table = home.view.tables[TABLE]
+        table = converting.view.tables[TABLE]
         mapping = MappingRow(
             id="mapping",
             table_id=table.table_id,
@@ -47,7 +47,9 @@ def test_a_mapping_gets_the_writes_after_a_restore_of_the_stretch_cluster():
             settings=MappingSettings(),
         )
         function = FunctionRow("f", {"Timeout": 1}, Code("", "http://target/"), "1", 0)
-        scene.at_admin(home, lambda catalog: catalog.write([insert(function), insert(mapping)]))
+        scene.at_admin(
+            converting, lambda catalog: catalog.write([insert(function), insert(mapping)])
+        )
         regions.run(3.0)
         scene.write(A)
         scene.write(A)

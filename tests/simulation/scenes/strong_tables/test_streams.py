@@ -166,12 +166,12 @@ def test_a_deleted_replicas_stream_has_what_a_router_acknowledges_before_it_hear
 
 def test_a_mapping_gets_every_write_in_order_through_both_conversions_and_crashes():
     with three_regions() as regions:
-        home = regions.clusters[A]
-        admin, target = home.admins[0], Target()
+        converting = regions.clusters[A]
+        admin, target = converting.admins[0], Target()
         regions.world.http_servers["target", 80] = target
         admin.options = replace(admin.options, triggers=OPTIONS)
         scene = Scene(regions, StreamSpecification=STREAM)
-        table = home.view.tables[TABLE]
+        table = converting.view.tables[TABLE]
         mapping = MappingRow(
             id="mapping",
             table_id=table.table_id,
@@ -183,7 +183,9 @@ def test_a_mapping_gets_every_write_in_order_through_both_conversions_and_crashe
             settings=MappingSettings(),
         )
         function = FunctionRow("f", {"Timeout": 1}, Code("", "http://target/"), "1", 0)
-        scene.at_admin(home, lambda catalog: catalog.write([insert(function), insert(mapping)]))
+        scene.at_admin(
+            converting, lambda catalog: catalog.write([insert(function), insert(mapping)])
+        )
         regions.run(3.0)
 
         def crash():
@@ -191,7 +193,7 @@ def test_a_mapping_gets_every_write_in_order_through_both_conversions_and_crashe
             regions.world.after(3.0, admin.restart)
 
         def crash_at_the_commit_point(before, after):
-            """Writes then reach the stretch cluster before the home's admin can do anything more for its stream."""
+            """Writes then reach the stretch cluster before the region's admin can do more for its stream."""
             if before is not None and before.is_loading and not after.is_loading:
                 regions.world.after(0.0, crash)
 
@@ -220,4 +222,4 @@ def test_a_mapping_gets_every_write_in_order_through_both_conversions_and_crashe
         # After a crash changes are repeated, but none comes for the first time after a later one.
         taken = list(dict.fromkeys(target.taken))
         assert by_item(taken) == by_item(scene.written)
-        assert [row.conversions for row in all_triggers(home.view)] == [2]
+        assert [row.conversions for row in all_triggers(converting.view)] == [2]

@@ -48,7 +48,7 @@ def test_a_token_holds_during_and_after_conversions_in_both_directions():
 
 
 def test_a_token_is_found_where_the_primary_was():
-    """The clusters number the tables in another order, and another region cannot ask the token's home."""
+    """The clusters number the tables in another order, and another region cannot ask the token's partition."""
     with three_regions(0, Layout(NEAR)) as regions:
         for name in TABLES:
             regions.create(A, definition(name, 1, has_indexes=False))

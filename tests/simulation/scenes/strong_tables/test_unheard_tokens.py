@@ -22,7 +22,7 @@ REQUEST = {
 
 
 @pytest.fixture(autouse=True)
-def without_the_former_home(monkeypatch):
+def without_the_former_converting(monkeypatch):
     """Only the tokens that a conversion has carried are found, as when an older router did the transaction."""
     monkeypatch.setattr("router.transactions.token_lookup.BOTH_CLUSTERS_S", 0)
 

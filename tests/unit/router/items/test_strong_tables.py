@@ -52,11 +52,11 @@ def both():
     return router.add_table(table("Others"), 2)
 
 
-def entering(home_id=310):
+def entering(source_id=310):
     """Return a router whose table is copied already. It learns of the commit point when it asks."""
     router = Stretched()
     strong = replace(STRONG, region=HERE, home=HERE, phase="ENTERING")
-    router.add_table(replace(table(table_id=home_id), strong=strong), 2)
+    router.add_table(replace(table(table_id=source_id), strong=strong), 2)
     router.put(*KEYS)  # in the stretch cluster
     router.set_stretch_row(phase="ENTERING")
     router.put(*KEYS)
@@ -175,7 +175,7 @@ def test_a_stretch_cluster_that_lacks_the_table_or_is_silent_is_named(both):
     assert both.far.requests == []
 
 
-def test_an_ended_table_is_gone_in_all_regions_but_its_home(both):
+def test_an_ended_table_is_gone_in_all_regions_but_its_target(both):
     both.set_stretch_row(phase="ENDED", home=HERE)
     assert both.error("Scan")[:2] == UNAVAILABLE
     both.set_stretch_row(home=THERE)
@@ -210,11 +210,11 @@ def test_a_write_that_was_refused_goes_on_in_the_other_cluster(operation, member
     assert counts(router) == expected
 
 
-@pytest.mark.parametrize("home_id", [300, 310])
+@pytest.mark.parametrize("source_id", [300, 310])
 @pytest.mark.parametrize(("operation", "members"), [each[:2] for each in WRITES])
-def test_a_write_in_doubt_is_not_sent_to_the_other_cluster(operation, members, home_id):
+def test_a_write_in_doubt_is_not_sent_to_the_other_cluster(operation, members, source_id):
     """The doubt outlasts a later refusal that is plain."""
-    router = entering(home_id)
+    router = entering(source_id)
     committed, router.far_catalog.hidden = router.far_catalog.hidden, []
 
     def refuse_again(number):
@@ -243,8 +243,8 @@ def test_a_transaction_waits_at_a_fence_for_more_than_its_usual_attempts():
     assert counts(router) == [1]
 
 
-@pytest.mark.parametrize("home_id", [300, 310])
-def test_reads_that_are_half_done_at_the_fence_return_each_item_once(home_id):
+@pytest.mark.parametrize("source_id", [300, 310])
+def test_reads_that_are_half_done_at_the_fence_return_each_item_once(source_id):
     reads = {
         "Scan": ({}, lambda found: found["Items"]),
         "BatchGetItem": (
@@ -257,7 +257,7 @@ def test_reads_that_are_half_done_at_the_fence_return_each_item_once(home_id):
         ),
     }
     for operation, (members, items_of) in reads.items():
-        router = entering(home_id)
+        router = entering(source_id)
         fence(router.storage, after=1)
         items = items_of(router.ok(operation, **members))
         assert sorted(items, key=str) == KEYS

@@ -277,7 +277,7 @@ def test_a_request_that_may_have_been_done_keeps_its_token(harness):
         {"Item": {"no": {"S": "key"}}},
     ],
 )
-def test_no_request_is_refused_while_the_home_of_its_token_is_silent(harness, fault):
+def test_no_request_is_refused_while_its_token_partition_is_silent(harness, fault):
     items = put("a"), {"Put": put("b", "Wide")["Put"] | fault}
     harness.storage.weather = [lambda id_: Unavailable(id_, "down")]
     assert transact(harness, *items, ClientRequestToken="t")[0] == 503

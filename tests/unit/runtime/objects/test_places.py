@@ -75,8 +75,8 @@ async def test_a_reset_drops_the_backups_of_a_data_directory_and_keeps_peoples_f
         (tmp_path / "buckets/data/k").touch()
         cluster_id = json.loads((tmp_path / "local-us-east-1/node.json").read_text())["cluster_id"]
         await database.archive_store.make_folder()
-        for home in (cluster_id, "another"):
-            await database.archive_store.put(f"us-east-1/{home}/k", b"1")
+        for prefix in (cluster_id, "another"):
+            await database.archive_store.put(f"us-east-1/{prefix}/k", b"1")
         await database.reset()
         assert not (tmp_path / "backups/us-east-1" / cluster_id).exists()
         assert (tmp_path / "backups/us-east-1/another/k").exists()

@@ -1,4 +1,4 @@
-"""The home of a conversion finds that the stretch cluster has gone on without it, or has gone back."""
+"""The source region of a conversion finds that the stretch cluster has gone on without it, or has gone back."""
 
 import dataclasses
 
@@ -34,7 +34,7 @@ def await_removal(regions):
     regions.wait(lambda: TABLE * (TABLE in regions.stretch.view.tables), "not-removed")
 
 
-def test_a_replaced_home_does_not_end_the_table_that_its_successor_has():
+def test_a_replaced_source_region_does_not_end_the_table_that_its_successor_has():
     with three_regions() as regions:
         with_item(regions)
         regions.make_regional(TABLE, A, wait=False)
@@ -53,7 +53,7 @@ def test_a_replaced_home_does_not_end_the_table_that_its_successor_has():
         assert item_in(regions, D) == item_in(regions, A) == item_of("a", 1)
 
 
-def test_a_fenced_home_can_give_up_once_the_stretch_row_is_gone():
+def test_a_fenced_source_region_can_give_up_once_the_stretch_row_is_gone():
     with three_regions() as regions:
         regions.create(A, definition(TABLE, 1, has_indexes=False))
         regions.must(A, "PutItem", TableName=TABLE, Item=item_of("a", 1))

@@ -4,14 +4,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from runtime.archive.formats import home_of
+from runtime.archive.formats import store_prefix_of
 from runtime.objects.store import ObjectStore, StoreUnavailable
 
 NO_STORE: Final = "the acting admin has no --backup-store"
 
 
 @dataclass(frozen=True, slots=True)
-class Home:
+class StorePrefix:
     """The admin's backup store, if it has one, and the cluster's folder in it."""
 
     given: ObjectStore | None
@@ -37,4 +37,4 @@ class Home:
         """The cluster's folder. Raises `StoreUnavailable` while nothing can be written."""
         if self.why_not:
             raise StoreUnavailable(self.why_not)
-        return home_of(self.region, self.cluster_id())
+        return store_prefix_of(self.region, self.cluster_id())

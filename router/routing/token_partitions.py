@@ -1,7 +1,7 @@
-"""Finds the home of a transaction's token: the partition of the cluster's table of tokens that has its key.
+"""Finds a transaction's token partition: where the cluster's table of tokens has the token's key.
 
 The table is created for the cluster's first transaction with a token. From then on the copy of the catalog is
-enough to find a home. docs/decisions/0009 has the reasons.
+enough to find a token partition. docs/decisions/0009 has the reasons.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from typing import Final
 from catalog.tables.system_tables import TOKENS_SCHEMA, TOKENS_TABLE, tokens_table
 from datamodel.items.key_encoding import encode_key
 from proto.wire.messages import CHECK, Action
-from proto.wire.transaction_messages import AT_HOME
+from proto.wire.transaction_messages import TOKEN_CHECK
 from router.metrics import TableUsage
 from router.routing.clusters import Cluster
 from router.routing.partition_map import RETRY_INTERVAL_S, TableEntry
@@ -26,13 +26,13 @@ SEARCH_S: Final = 4.0
 """How long a search for the table may take, its creation included. The requests that wait for it then get a 503."""
 
 
-def home_action(table: TableEntry, token: bytes) -> Action:
-    """Return the action that makes a token's home take part in a transaction. `table` is the table of tokens."""
+def token_action(table: TableEntry, token: bytes) -> Action:
+    """Return the action that makes a token's partition join a transaction. `table` is the table of tokens."""
     key = encode_key(table.table_id, TOKENS_SCHEMA, {"token": {"S": token[:8].hex()}})
-    return Action(CHECK, key, AT_HOME)
+    return Action(CHECK, key, TOKEN_CHECK)
 
 
-class TokenHomes:
+class TokenPartitions:
     """One cluster's table of tokens, as a router knows it.
 
     Attributes:
@@ -64,7 +64,7 @@ class TokenHomes:
         """Bring `entry` up to date from the catalog itself. Requests that ask at the same time share one search.
 
         Args:
-            then: Takes whether that has succeeded. If so, a missing `entry` means that no token has a home here.
+            then: Takes whether that has succeeded. If so, a missing `entry` means that no token is kept here.
             creates: Whether a missing table is created, and waited for.
         """
         task = self._searches.get(creates)
