@@ -18,7 +18,7 @@ from tests.support.programs import Program, listing, run_in_turn
 _SUMMARIES = {
     "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
     "features": "CPU for an item in each feature, beside a peer or floor and an earlier commit",
-    "compare": "the main operations beside other systems, and the cost of replication",
+    "compare": "the main operations beside other systems",
     "access": "what signatures, a policy and TLS add to a get",
     "encryption": "what encryption at rest adds to a request",
     "consumers": "the cost and the delay of global indexes and streams",
@@ -35,7 +35,6 @@ _SUMMARIES = {
     "overload": "what a cluster serves past its capacity, and how soon it is well again",
     "failover": "how long writes stand still when a node is lost",
     "healing": "what a node's return, a rebuild under faults and a backfill cost",
-    "partitions": "splits, many partitions, and a hot table",
     "scaling": "a write in one partition and in many",
     "local": "`quorate local` beside other local DynamoDBs",
     "sizes": "a storage node as it fills",
@@ -46,7 +45,6 @@ _SUMMARIES = {
     "sizes.large_cluster": "routers, admins and the catalog of a large cluster",
     "sizes.soak": "memory, disk and latency under a long mixed load",
     "micro.raft_cost": "replication with one group and with many",
-    "micro.raft_turn": "CPU of Raft itself",
     "resources.alarm_delay": "how long an alarm takes to begin and to end",
     "resources.cloudwatch_queries": "CloudWatch's largest requests",
     "resources.footprint": "what a cluster needs of a machine",
@@ -88,6 +86,7 @@ SUITES = {
             normal="--operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2"
             " --systems quorate,fixed-reply,dynalite-memory,etcd-grpc",
         ),
+        Part("micro.raft_cost", "RAFT_ARGS", small="--seconds 0.3", normal="--seconds 2"),
         Part(
             "access",
             "ACCESS_ARGS",
@@ -138,6 +137,14 @@ SUITES = {
             small="--rounds 1 --seconds 1 --turns 2 --only 'on, 1 % traced'",
             normal="--rounds 2 --seconds 5 --turns 40 --only on",
         ),
+        Part(
+            "failover",
+            "FAILOVER_ARGS",
+            small="--measure kill --times 1 --partitions 4",
+            normal="--measure kill,hang --times 3",
+            full="--times 20",
+        ),
+        Part("resources.footprint", "FOOTPRINT_ARGS", small="--puts 200"),
         # The last, since it ends the suite in a clone that lacks the previous release.
         Part("features", "FEATURES_ARGS", small="--scale 0.01 --turns 0.05", full="--rounds 3"),
     ),
@@ -160,6 +167,22 @@ SUITES = {
             "vectors.cluster", "VECTOR_CLUSTER_ARGS", small="--thousands 2", normal="--index-only"
         ),
         Part("sizes.large_cluster", "LARGE_CLUSTER_ARGS", small="--sizes 6:400,12:4000"),
+        Part(
+            "scaling", "SCALING_ARGS", small="requests --quick", normal="requests", full="requests"
+        ),
+        Part(
+            "scaling",
+            "SCALING_LOAD_ARGS",
+            small="load --items 2000",
+            normal="load --items 200000",
+            full="load",
+        ),
+        Part("resources.idle", "IDLE_ARGS", small="--measure scrape --replicas 100", full="--full"),
+        Part(
+            "resources.greedy",
+            "GREEDY_ARGS",
+            small="--clients 2 --seconds 1 --before 0.5 --after 0.5",
+        ),
         Part(
             "sizes.soak",
             "SOAK_ARGS",

@@ -20,7 +20,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 
 from quorate.client import Credentials
-from tests.bench.systems import UNDIVIDED, Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds
+from tests.bench.systems import UNDIVIDED, Quorate
 from tests.conformance.tables import create_request
 from tests.support.enforcing import ACCOUNT, REGION, ROOT_KEY, Server
 

@@ -9,10 +9,7 @@ jobs    for each size: a table is imported, backed up, archived, restored and ex
 import argparse
 import gzip
 import json
-import math
-import os
 import random
-import subprocess
 import tempfile
 import threading
 import time
@@ -23,9 +20,9 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from tests.bench.compare import HEADING, SCRIPT, report
-from tests.bench.consumers import _rss_bytes, create
-from tests.bench.systems import Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds, create, item_of, percentile, resident_bytes
+from tests.bench.systems import Quorate
+from tests.bench.wrk.rounds import HEADING, report, run_puts
 from tests.cluster.harness import wait_until
 from tests.cluster.workload import WireClient
 
@@ -59,39 +56,15 @@ def puts(system: Quorate, rounds: int, seconds: int, connections: int) -> None:
     for number in range(rounds):
         for name, figures in results.items():
             before = cpu_seconds(system.pids())
-            done = subprocess.run(
-                ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(SCRIPT), system.endpoint],
-                env={
-                    **os.environ, "BENCH_OPERATION": "put",
-                    "BENCH_KEYS": str(KEYS), "BENCH_TOKEN": f"round-{number}", "BENCH_TABLE": name,
-                },
-                capture_output=True, text=True, check=True,
-            )  # fmt: skip
+            result = run_puts(system.endpoint, name, connections, seconds, KEYS, f"round-{number}")
             time.sleep(3 * INTERVAL_S)
             used = cpu_seconds(system.pids()) - before
-            result = json.loads(done.stdout.partition("RESULT ")[2].splitlines()[0])
             count = result["requests"]
             ops = count / result["microseconds"] * 1e6
             figures.append({**result, "ops": ops, "cpu": used / count * 1e6})
     print(f"\nput, {connections} connections, {rounds} rounds\n{HEADING}")
     for name, figures in results.items():
         print(report(name, figures, results["plain"]), flush=True)
-
-
-def item_of(number: int, size: int, write: int = 0) -> dict[str, Any]:
-    """Half of its text is random, so that it compresses about as real items do."""
-    noise = random.Random(number).randbytes(size // 4).hex()
-    return {
-        "pk": {"S": f"i{number:08}"},
-        "w": {"N": str(write)},
-        "t": {"S": noise.ljust(size - 14, "x")},
-    }
-
-
-def percentile(values: list[float], percent: int) -> float:
-    """Return NaN for no values: a small table's restore may end before any was taken."""
-    ordered = sorted(values) or [math.nan]
-    return ordered[min(len(ordered) * percent // 100, len(ordered) - 1)]
 
 
 class Jobs:
@@ -121,7 +94,7 @@ class Jobs:
         is_done = begin()
         while True:
             for role, pids in processes.items():
-                memory[role] = max(memory[role], *map(_rss_bytes, pids))
+                memory[role] = max(memory[role], *map(resident_bytes, pids))
             if is_done():
                 break
             time.sleep(0.1)

@@ -1,7 +1,6 @@
-"""What replication costs, and how our cluster compares with its controls and peers, round by round in one run.
+"""How our cluster compares with its controls and peers, round by round in one run.
 
-First CPU per replicated write with one group and with 500, and the cost of 500 idle groups (`raft_cost`, which runs
-alone too). Then, per operation and concurrency: median and range of operations per second over the rounds, p50 and
+Per operation and concurrency: median and range of operations per second over the rounds, p50 and
 p99 latency (median of the rounds), CPU microseconds per request over all server processes, and the ratio of our
 median to each system's. CPU per request is the evidence; ops/s the illustration. A difference counts when CPU
 per request moves by more than 20 % and the ranges of the rounds do not overlap.
@@ -12,31 +11,19 @@ all of them change one item (`hot`), it is told how many were refused for it; re
 
 import argparse
 import json
-import os
 import shutil
-import statistics
-import subprocess
 import sys
 import tempfile
-import time
-from contextlib import closing
 from pathlib import Path
-from typing import Any
 
-from tests.bench.baselines.etcd import calls
-from tests.bench.baselines.etcd.connection import Connection
-from tests.bench.micro import raft_cost
 from tests.bench.systems import (
     HOT_TRANSACTIONS,
     TRANSACTIONS,
-    Etcd,
     System,
     available,
-    cpu_seconds,
 )
+from tests.bench.wrk.rounds import HEADING, measure, report
 
-SCRIPT = Path(__file__).parent / "wrk/load.lua"
-HEADING = f"  {'':18} {'ops/s':>9} {'[range]':>21} {'p50 us':>8} {'p99 us':>8} {'CPU us':>8} ratio"
 INSTALL = {
     "dynalite-memory": "npm install --global dynalite",
     "etcd-grpc": "apt-get install etcd-server",
@@ -55,107 +42,6 @@ READ_BACK = {
     "transact_2": ("bench0", "k0-"),
     "transact_10": ("bench0", "k0-"),
 }
-
-
-def begin_load(
-    system: System,
-    operation: str,
-    concurrency: int,
-    options: argparse.Namespace,
-    token: str,
-    table: str = "bench",
-    threads: int = 1,
-) -> "subprocess.Popen[str]":
-    """Start `wrk`; `outcome_of` waits for it."""
-    return subprocess.Popen(
-        [
-            "wrk", f"-t{threads}", f"-c{concurrency}", f"-d{options.seconds}s", "--timeout", "10s",
-            "-s", str(SCRIPT), system.endpoint,
-        ],
-        env={
-            **os.environ, "BENCH_OPERATION": operation, "BENCH_TABLE": table,
-            "BENCH_KEYS": str(options.keys), "BENCH_TOKEN": token, "BENCH_PAD": str(options.text_bytes),
-        },
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-    )  # fmt: skip
-
-
-def outcome_of(load: "subprocess.Popen[str]") -> dict[str, Any]:
-    """What load.lua has counted, once `wrk` has ended."""
-    said, _ = load.communicate()
-    assert load.returncode == 0, said
-    line = next(x for x in said.splitlines() if x.startswith("RESULT "))
-    result: dict[str, Any] = json.loads(line.removeprefix("RESULT "))
-    return result
-
-
-def _load_etcd(
-    system: Etcd, operation: str, concurrency: int, options: argparse.Namespace, token: str
-) -> dict[str, Any]:
-    """Put etcd under load, and return the figures that `outcome_of` does. A call that fails ends the run."""
-    load = calls.load(operation, options.keys, "xx" * options.text_bytes + token)
-    with closing(Connection(system.endpoint)) as connection:
-        began = time.perf_counter()
-        latencies = connection.run(load, concurrency, options.seconds)
-        took_s = time.perf_counter() - began
-    latencies.sort()
-    return {
-        "requests": len(latencies),
-        "microseconds": took_s * 1e6,
-        "p50": latencies[len(latencies) // 2] * 1e6,
-        "p99": latencies[len(latencies) * 99 // 100] * 1e6,
-        "errors": 0,
-    }
-
-
-def measure(
-    system: System,
-    operation: str,
-    concurrency: int,
-    options: argparse.Namespace,
-    token: str,
-    table: str = "bench",
-) -> dict[str, float]:
-    """One round of one system."""
-    before = cpu_seconds(system.pids())
-    if isinstance(system, Etcd):
-        result = _load_etcd(system, operation, concurrency, options, token)
-    else:
-        result = outcome_of(begin_load(system, operation, concurrency, options, token, table))
-    used = cpu_seconds(system.pids()) - before
-    requests = max(1, result["requests"])
-    return {
-        "ops": requests / result["microseconds"] * 1e6,
-        "p50": result["p50"],
-        "p99": result["p99"],
-        "cpu": used / requests * 1e6,
-        "errors": result["errors"],
-        "requests": requests,
-    }
-
-
-def report(
-    name: str,
-    rounds: list[dict[str, float]],
-    ours: list[dict[str, float]],
-    *,
-    is_hot: bool = False,
-) -> str:
-    """One line of the table. Of transactions on a hot item some are refused."""
-
-    def median(key: str, of: list[dict[str, float]] = rounds) -> float:
-        return statistics.median(r[key] for r in of)
-
-    ops = [r["ops"] for r in rounds]
-    ratio = median("ops", ours) / median("ops")
-    errors = int(sum(r["errors"] for r in rounds))
-    remark = f"  {errors} ERRORS" if errors else ""
-    if is_hot:
-        remark = f"  {errors / sum(r['requests'] for r in rounds):.0%} refused"
-    return (
-        f"  {name:18} {median('ops'):9,.0f} [{min(ops):8,.0f} -{max(ops):8,.0f}]"
-        f" {median('p50'):8,.0f} {median('p99'):8,.0f} {median('cpu'):8.1f} {ratio:7.2f}{remark}"
-    )
 
 
 def compare(options: argparse.Namespace) -> dict[str, list[dict[str, float]]] | None:
@@ -242,7 +128,6 @@ def main() -> int:
         type=Path,
         help="another checkout, after `make venv proto` there: the system 'before'",
     )
-    parser.add_argument("--no-replication", action="store_true", help="compare the systems only")
     parser.add_argument("--json", type=Path, help="also write every round here")
     options = parser.parse_args()
     if shutil.which("wrk") is None:
@@ -250,14 +135,11 @@ def main() -> int:
             "the load generator wrk is not installed (Debian: apt-get install wrk)", file=sys.stderr
         )
         return 2
-    # First, and before anything else runs.
-    replication = {} if options.no_replication else raft_cost.measure(seconds=options.seconds)
     systems = compare(options)
     if systems is None:
         return 1
     if options.json:
-        figures = {**systems, "replication": replication}
-        options.json.write_text(json.dumps(figures, indent=1))
+        options.json.write_text(json.dumps(systems, indent=1))
     return 0
 
 

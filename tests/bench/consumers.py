@@ -10,10 +10,7 @@ backfill      (--items N) a table of N items gets an index while writes go on: t
 """
 
 import argparse
-import json
-import os
 import statistics
-import subprocess
 import tempfile
 import threading
 import time
@@ -22,8 +19,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from tests.bench.compare import HEADING, SCRIPT, report
-from tests.bench.systems import Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds, create, index_of, resident_bytes
+from tests.bench.systems import Quorate
+from tests.bench.wrk.rounds import HEADING, report, run_puts
 from tests.cluster.harness import http_get
 from tests.cluster.workload import WireClient
 
@@ -32,46 +30,10 @@ PAD = "x" * 40
 INDEXES = {"by-t": ("t", "pk"), "by-f0": ("f0", "t"), "by-f1": ("f1", "pk")}
 TABLES: dict[str, dict[str, Any]] = {
     "plain": {},
-    "one-index": {"indexes": 1},
-    "three-indexes": {"indexes": 3},
-    "streamed": {"stream": True},
+    "one-index": {"indexes": {"by-t": INDEXES["by-t"]}},
+    "three-indexes": {"indexes": INDEXES},
+    "streamed": {"stream": "NEW_AND_OLD_IMAGES"},
 }
-
-
-def create(client: WireClient, name: str, *, indexes: int = 0, stream: bool = False) -> None:
-    """A table with so many ALL indexes."""
-    chosen = dict(list(INDEXES.items())[:indexes])
-    attributes = {"pk", *(attribute for key in chosen.values() for attribute in key)}
-    members: dict[str, Any] = {
-        "TableName": name,
-        "BillingMode": "PAY_PER_REQUEST",
-        "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
-        "AttributeDefinitions": [
-            {"AttributeName": attribute, "AttributeType": "S"} for attribute in sorted(attributes)
-        ],
-    }
-    if chosen:
-        members["GlobalSecondaryIndexes"] = [index_of(index, *key) for index, key in chosen.items()]
-    if stream:
-        members["StreamSpecification"] = {
-            "StreamEnabled": True,
-            "StreamViewType": "NEW_AND_OLD_IMAGES",
-        }
-    client.call("CreateTable", **members)
-    while client.call("DescribeTable", TableName=name)["Table"]["TableStatus"] != "ACTIVE":
-        time.sleep(0.05)
-
-
-def index_of(name: str, partition: str, sort: str) -> dict[str, Any]:
-    """An ALL index as CreateTable and UpdateTable have it."""
-    return {
-        "IndexName": name,
-        "KeySchema": [
-            {"AttributeName": partition, "KeyType": "HASH"},
-            {"AttributeName": sort, "KeyType": "RANGE"},
-        ],
-        "Projection": {"ProjectionType": "ALL"},
-    }
 
 
 def item(key: str, token: str) -> dict[str, Any]:
@@ -88,21 +50,9 @@ def puts(system: Quorate, rounds: int, seconds: int, connections: int) -> None:
     for number in range(rounds):
         for name in TABLES:
             before = cpu_seconds(system.pids())
-            done = subprocess.run(
-                [
-                    "wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "10s",
-                    "-s", str(SCRIPT), system.endpoint,
-                ],
-                env={
-                    **os.environ, "BENCH_OPERATION": "put",
-                    "BENCH_KEYS": str(KEYS), "BENCH_TOKEN": f"round-{number}", "BENCH_TABLE": name,
-                },
-                capture_output=True, text=True, check=True,
-            )  # fmt: skip
+            result = run_puts(system.endpoint, name, connections, seconds, KEYS, f"round-{number}")
             _settle(system, name)
             used = cpu_seconds(system.pids()) - before
-            line = next(x for x in done.stdout.splitlines() if x.startswith("RESULT "))
-            result = json.loads(line.removeprefix("RESULT "))
             count = max(1, result["requests"])
             results[name].append(
                 {
@@ -125,7 +75,7 @@ def _settle(system: Quorate, name: str) -> None:
     token = f"settled-{time.monotonic()}"
     client.call("PutItem", TableName=name, Item=item("last", token))
     deadline = time.monotonic() + 60
-    for index, (partition, sort) in list(INDEXES.items())[: TABLES[name].get("indexes", 0)]:
+    for index, (partition, sort) in TABLES[name].get("indexes", {}).items():
         wanted = {"pk": "last", "t": token, "f0": PAD, "f1": PAD}
         while time.monotonic() < deadline:
             page = client.call(
@@ -234,7 +184,7 @@ def feed(system: Quorate) -> None:
         for line in text.splitlines():
             if line.startswith("quorate_storagenode_engine_size_bytes") and '"feed"' in line:
                 bytes_on_disk += int(float(line.rpartition(" ")[2]))
-        rss += _rss_bytes(node["pid"])
+        rss += resident_bytes(node["pid"])
     per_record = bytes_on_disk / len(nodes) / max(records, 1)
     print(
         f"feed: {per_record:,.0f} bytes on disk per record and replica "
@@ -242,13 +192,6 @@ def feed(system: Quorate) -> None:
         f"storage nodes have {rss / len(nodes) / 2**20:,.0f} MB of memory each"
     )
     client.close()
-
-
-def _rss_bytes(pid: int) -> int:
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("VmRSS"):
-            return int(line.split()[1]) * 1024
-    return 0
 
 
 # --- backfill ----------------------------------------------------------------------------------------------

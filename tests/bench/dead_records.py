@@ -15,7 +15,8 @@ from pathlib import Path
 from statistics import mean
 from typing import Any
 
-from tests.bench.systems import UNDIVIDED, cpu_seconds
+from tests.bench.frame import cpu_seconds
+from tests.bench.systems import UNDIVIDED
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until
 from tests.cluster.workload import WireClient
 from tests.support import queues

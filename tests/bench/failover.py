@@ -4,8 +4,7 @@ kill       the node that leads most partitions gets SIGKILL, while clients write
 cut        its packets are dropped, as if its machine had died (needs root, and nft or iptables)
 hang       it gets SIGSTOP
 stop       it gets SIGTERM
-restart    all processes get SIGKILL and start again: the time to the first write, and to one in each partition.
-           `python -m tests.bench.scaling load --restarts 5` measures the same behind its own load
+restart    all processes get SIGKILL and start again: the time to the first write, and to one in each partition
 elections  other processes keep the CPU busy, and nothing fails: how many elections there are, and how long
            new tables take
 
@@ -27,9 +26,7 @@ from functools import partial
 from itertools import pairwise
 
 from storagenode.replicas.checkpoints import LULL_S
-from tests.bench.partitions import cluster_of
-from tests.bench.resources.idle import NEW_TABLES, create
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import cluster_of, cpu_seconds, create
 from tests.chaos.network import bad_network, find_firewall
 from tests.cluster.fault_table import create_table
 from tests.cluster.harness import LocalCluster, http_get, wait_until
@@ -45,6 +42,7 @@ LASTS_S = {"kill": 0.6, "cut": 1.0, "hang": 1.3, "stop": 0.1}
 """A fault lasts at least so long, and until every client has had `WRITES_AFTER` writes acknowledged after that."""
 WRITES_AFTER = 5
 BATCH = 25
+NEW_TABLES = 5
 RESTART_PARTITIONS = 300
 ITEMS_BEFORE_KILL = 15_000
 """A fraction of what comes between two checkpoints, so that the kills fall on all stages of that."""

@@ -18,7 +18,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from statistics import median
 
-from tests.bench.resources.footprint import memory_mb
+from tests.bench.frame import memory_mb
 from tests.bench.systems import ROOT, find_dynalite, free_port
 from tests.cluster.workload import Answer, WireClient
 

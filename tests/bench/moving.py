@@ -31,9 +31,9 @@ from pathlib import Path
 import uvloop
 
 from runtime.settings.flags import whole_number
+from tests.bench.frame import cpu_seconds
 from tests.bench.sizes.clients import BATCH_ITEMS, BatchWriter, Client, key
 from tests.bench.sizes.scratch_cluster import positive
-from tests.bench.systems import cpu_seconds
 from tests.cluster.harness import ROOT, LocalCluster, http_get, running_cluster
 
 FLAGS = "--throughput=report", "--split-read-units=0", "--split-write-units=0"

@@ -10,9 +10,7 @@ outage    a region is killed for so many seconds while the others write, then st
 
 import argparse
 import json
-import os
 import statistics
-import subprocess
 import tempfile
 import threading
 import time
@@ -21,9 +19,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.bench.compare import HEADING, SCRIPT, report
-from tests.bench.partitions import create
-from tests.bench.systems import UNDIVIDED, cpu_seconds
+from tests.bench.frame import cpu_seconds, create
+from tests.bench.systems import UNDIVIDED
+from tests.bench.wrk.rounds import HEADING, report, run_puts
 from tests.cluster.harness import wait_until
 from tests.cluster.regions import Region, running_regions
 from tests.cluster.workload import Answer, WireClient
@@ -135,20 +133,8 @@ def cost(regions: Sequence[Region], rounds: int, seconds: int, connections: int)
         for name, of_table in results.items():
             ours, others = cpu_seconds(pids(here)), cpu_seconds(pids(there))
             began = time.perf_counter()
-            done = subprocess.run(
-                [
-                    "wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "10s",
-                    "-s", str(SCRIPT), here.http,
-                ],
-                env={
-                    **os.environ, "BENCH_OPERATION": "put",
-                    "BENCH_KEYS": str(KEYS), "BENCH_TOKEN": f"round-{number}", "BENCH_TABLE": name,
-                },
-                capture_output=True, text=True, check=True,
-            )  # fmt: skip
+            result = run_puts(here.http, name, connections, seconds, KEYS, f"round-{number}")
             used = cpu_seconds(pids(here)) - ours
-            line = next(x for x in done.stdout.splitlines() if x.startswith("RESULT "))
-            result = json.loads(line.removeprefix("RESULT "))
             count = max(1, result["requests"])
             if name == "global":
                 wait_until(lambda: not lacks(here), 300, "the other region has everything", POLL_S)

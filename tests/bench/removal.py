@@ -24,7 +24,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from catalog.tables.table_descriptions import PARTITIONS_TAG
 from storagenode.monitoring.loop_turns import WINDOW_S
-from tests.bench.systems import UNDIVIDED, cpu_seconds
+from tests.bench.frame import cpu_seconds
+from tests.bench.systems import UNDIVIDED
 from tests.cluster.harness import LocalCluster, http_get, running_cluster, wait_until
 from tests.cluster.operators import quorate, start_node
 from tests.cluster.workload import Answer, WireClient

@@ -5,7 +5,6 @@ requests  Gets, puts, batches and transactions, as Markdown tables. All systems 
           their range. About 6 minutes; `--quick` takes half a minute.
 load      A million items are written by BatchWriteItem, in each release after the other. For the tails of a load
           that the disk limits: `--items 50000 --text-bytes 10000 --in-flight 4 --partitions 1`.
-          With `--restarts`, this release's cluster then gets 300 more partitions, and all its processes are killed.
 
 CPU is that of all server processes. It needs `wrk` and `etcd` on the PATH (Debian: wrk, etcd-server).
 """
@@ -19,26 +18,19 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.bench import failover
-from tests.bench.compare import measure
+from tests.bench.frame import markdown, started
 from tests.bench.sizes import bulk_load
 from tests.bench.systems import TRANSACTED_KEYS, UNDIVIDED, Etcd, Quorate, System
+from tests.bench.wrk.rounds import BATCH, GET, PUT, TITLES, TRANSACTION, measure
 from tests.upgrade.releases import PREVIOUS, check_out
 
 NOW = "now"
 ETCD = Etcd.name
-GET, PUT, BATCH, TRANSACTION = "get_strong", "put", "batch_write", "transact_2_spread"
-TITLES = {
-    GET: "GetItem, strong",
-    PUT: "PutItem",
-    BATCH: "BatchWriteItem of 25 (etcd: a Txn of 25 puts)",
-    TRANSACTION: "TransactWriteItems of 2 (etcd: a Txn of 2 puts)",
-}
 READ_BACK_KEYS = 8
 REST_S = 3
 """After tables were made and filled, so that leaders have settled."""
@@ -59,12 +51,6 @@ Rounds = dict[Cell, list[dict[str, float]]]
 def table_of(partitions: int) -> str:
     """The name of the table with so many partitions."""
     return f"parts{partitions}"
-
-
-def markdown(heading: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """A table, and an empty line behind it."""
-    lines = [heading, ["---"] * len(heading), *rows]
-    return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines)
 
 
 def ratio(rounds: Rounds, figure: str, cell: Cell, other: Cell) -> str:
@@ -190,16 +176,6 @@ class Run:
         return taken
 
 
-@contextmanager
-def started(system: System, directory: Path) -> Iterator[None]:
-    """The system runs while the block does."""
-    try:
-        system.start(directory)
-        yield
-    finally:
-        system.stop()
-
-
 def releases(before: str, directory: Path, *flags: str) -> list[Quorate]:
     """This checkout and, unless `before` is empty, that commit."""
     if not before:
@@ -250,21 +226,10 @@ def load(options: argparse.Namespace, directory: Path) -> None:
             if system.name == NOW:
                 system.wait_until_shared()
             loaded = bulk_load.load(system, options.items, options.text_bytes, options.in_flight)
-            if system.name == NOW and options.restarts:
-                restarts(system, options.restarts)
         shutil.rmtree(system.cluster.data_dir)
         columns[system.name] = bulk_load.rows(loaded)
     rows = [[name, *(column[name] for column in columns.values())] for name in columns[NOW]]
     print(markdown([f"{options.items:,} items", *columns], rows))
-
-
-def restarts(system: Quorate, times: int) -> None:
-    """Add partitions to a loaded cluster, and print what it takes to start again after kills."""
-    tables = failover.create_tables(system.cluster, failover.RESTART_PARTITIONS)
-    system.wait_until_shared()
-    print(f"restart of all processes behind the load; {system.grouping()}")
-    failover.time_restarts(system.cluster, tables, times)
-    print()
 
 
 def _numbers(text: str) -> list[int]:
@@ -297,9 +262,6 @@ def _parser() -> argparse.ArgumentParser:
     of_load.set_defaults(run=load, quick=False)
     of_load.add_argument("--items", type=int, default=1_000_000)
     of_load.add_argument("--in-flight", type=int, default=16)
-    of_load.add_argument(
-        "--restarts", type=int, default=0, help="right behind writes, and as many at rest (0)"
-    )
     of_load.add_argument(
         "--partitions",
         type=int,

@@ -19,10 +19,10 @@ from pathlib import Path
 
 import grpc
 
-from catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
 from tests.bench.baselines.etcd import calls
 from tests.bench.baselines.etcd.connection import Connection
+from tests.bench.frame import create
 from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.workload import Answer, WireClient
 from tests.support.ports import free_ports
@@ -34,17 +34,11 @@ TRANSACTIONS = frozenset(
 HOT_TRANSACTIONS = frozenset({"transact_hot_together", "transact_hot"})
 # Else a table's partitions would be split in the middle of a round.
 UNDIVIDED = ("--split-read-units", "0", "--split-write-units", "0", "--split-bytes", "0")
-ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 TRANSACTED_TABLES = 10
 TRANSACTED_KEYS = 1000
 """In each of those tables; both as load.lua has them."""
 FILLED_AT_ONCE = 1000
 SHARING_S_MAX = 120
-
-
-def _promised(partitions: int) -> dict[str, object]:
-    units = {"ReadCapacityUnits": 1000, "WriteCapacityUnits": 1000 * partitions}
-    return {"BillingMode": "PROVISIONED", "ProvisionedThroughput": units}
 
 
 def _put_all(endpoint: str, table: str, items: Iterable[dict[str, object]]) -> None:
@@ -63,12 +57,6 @@ def free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])
-
-
-def cpu_seconds(pids: list[int]) -> float:
-    """User and system time that these processes have used so far."""
-    # Linux numbers the CPU clock of a process so (clock_getcpuclockid). /proc counts in steps of 10 ms only.
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 class System:
@@ -110,20 +98,8 @@ class System:
         partitions, where a system has them.
         """
         client = WireClient(self.endpoint, timeout_s=60)
-        for table, sort in (("bench", False), ("bench_query", True)):
-            names = ["pk", "sk"] if sort else ["pk"]
-            client.call(
-                "CreateTable",
-                TableName=table,
-                KeySchema=[
-                    {"AttributeName": n, "KeyType": k}
-                    for n, k in zip(names, ("HASH", "RANGE"), strict=False)
-                ],
-                AttributeDefinitions=[{"AttributeName": n, "AttributeType": "S"} for n in names],
-                **(_promised(partitions) if partitions > 1 and not sort else ON_DEMAND),
-            )
-            while client.call("DescribeTable", TableName=table)["Table"]["TableStatus"] != "ACTIVE":
-                time.sleep(0.05)
+        create(client, "bench", units=(1000, 1000 * partitions) if partitions > 1 else None)
+        create(client, "bench_query", key=("pk", "sk"))
         pad = {"S": "x" * 40}
 
         def fill(first: int) -> None:
@@ -148,18 +124,8 @@ class System:
 
     def create(self, table: str, partitions: int) -> None:
         """Create an empty table that begins with so many partitions; with 0, as many as the system chooses."""
-        client = WireClient(self.endpoint, timeout_s=60)
-        client.call(
-            "CreateTable",
-            TableName=table,
-            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-            AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
-            **ON_DEMAND,
-            **({"Tags": [{"Key": PARTITIONS_TAG, "Value": str(partitions)}]} if partitions else {}),
-        )
-        while client.call("DescribeTable", TableName=table)["Table"]["TableStatus"] != "ACTIVE":
-            time.sleep(0.05)
-        client.close()
+        with closing(WireClient(self.endpoint, timeout_s=60)) as client:
+            create(client, table, partitions)
 
     def put_keys(self, table: str, keys: list[str]) -> None:
         """Write an item of about 120 bytes under each key."""

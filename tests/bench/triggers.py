@@ -11,7 +11,7 @@ from pathlib import Path
 import boto3
 import uvloop
 
-from tests.bench.encryption import REQUESTS, TEXT, microseconds
+from tests.bench.request_cost import REQUESTS, TEXT, microseconds
 from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
 from tests.support.triggers import (
     connect,

@@ -24,9 +24,9 @@ import uvloop
 
 from router.context import RequestContext
 from runtime.history.journal import WRITE_S
-from tests.bench.compare import begin_load, outcome_of
-from tests.bench.scaling import GET, PUT, markdown, started
-from tests.bench.systems import UNDIVIDED, Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds, markdown, started
+from tests.bench.systems import UNDIVIDED, Quorate
+from tests.bench.wrk.rounds import GET, PUT, begin_load, outcome_of
 from tests.cluster.workload import WireClient
 from tests.local import database
 from tests.local.traces.collector import collecting

@@ -5,7 +5,7 @@ from statistics import median
 from typing import Any
 
 from tests.bench.capacity.turns import Turn
-from tests.bench.scaling import markdown
+from tests.bench.frame import markdown
 
 ROLES = ("router", "leader", "followers", "admin")
 Figures = dict[str, Any]

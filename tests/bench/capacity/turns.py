@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from tests.bench.capacity.load import Client, send
 from tests.bench.capacity.system import COLLECTION_ITEMS, FILLER_BYTES, Item, System, new_item
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import cpu_seconds
 
 CHECKED_WRITES = 16
 """The last writes of a turn, which are read back and looked for in the indexes."""

@@ -28,7 +28,7 @@ from tests.bench.features.jobs import (
 from tests.bench.features.meters import ALL, Meter
 from tests.bench.features.store import IN_FLIGHT, Run
 from tests.bench.features.transports import Grpc
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import cpu_seconds
 
 
 def filter_in_leveldb(run: Run) -> Iterator[None]:

@@ -1,11 +1,12 @@
 """CPU time in turns, and the ratio of two systems' turns with its standard error."""
 
 import math
-import resource
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
+
+from tests.bench.frame import children_cpu_seconds
 
 ALL, ROUTER, NODE = "all", "router", "busiest node"
 """What a figure counts: all processes, or the event loop of the router or of the busiest storage node."""
@@ -17,14 +18,8 @@ QUIET_S = 0.05
 SETTLING_S_MAX = 120
 
 
-def of_ended_children() -> float:
-    """Return the CPU seconds of the commands that this process has run."""
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
 def of_this_process() -> Reading:
-    return {ALL: time.process_time() + of_ended_children()}
+    return {ALL: time.process_time() + children_cpu_seconds()}
 
 
 def settle(read: Callable[[], Reading]) -> None:

@@ -1,6 +1,5 @@
 """PostgreSQL with two standbys and the same items as `jsonb`. A request is one prepared statement."""
 
-import os
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
@@ -22,7 +21,7 @@ from tests.bench.capacity.system import SERVER, context_of
 from tests.bench.features.items import PROJECTED, WANTED, Has, Item, Items, Table, View
 from tests.bench.features.meters import ALL, Reading
 from tests.bench.features.store import IN_FLIGHT, IN_FLIGHT_MAX, Store, Tables
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import children_cpu_seconds, cpu_seconds
 
 # Workers and a compiler save time and cost CPU. The archive keeps only the newest segment.
 _SETTINGS = f"""{CONSUMER_SETTINGS}
@@ -74,11 +73,7 @@ class PostgreSQL(Servers, Store):
         seconds = 0.0
         for pid in (pid for pids in self.roles().values() for pid in pids):
             with suppress(OSError):  # the process has just ended, and its parent will count it
-                of_children = (
-                    Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-                )
-                ticks = sum(map(int, of_children))
-                seconds += cpu_seconds([pid]) + ticks / os.sysconf("SC_CLK_TCK")
+                seconds += cpu_seconds([pid]) + children_cpu_seconds(pid)
         return {ALL: seconds}
 
     def ask(self, requests: Sequence[bytes], in_flight: int = IN_FLIGHT) -> list[bytes]:

@@ -15,10 +15,11 @@ import boto3
 
 from tests.bench.features.items import PROJECTED, WANTED, Has, Item, Table, View, typed
 from tests.bench.features.libraries import Awaiting, Blocking, Boto3
-from tests.bench.features.meters import ALL, ROUTER, Reading, of_ended_children
+from tests.bench.features.meters import ALL, ROUTER, Reading
 from tests.bench.features.store import IN_FLIGHT, Store, Tables
 from tests.bench.features.transports import Dax, Grpc, Http, JsonPipeline, Members, Pipeline
-from tests.bench.systems import ROOT, cpu_seconds
+from tests.bench.frame import children_cpu_seconds, cpu_seconds, loop_cpu_seconds
+from tests.bench.systems import ROOT
 from tests.cluster.harness import CREDENTIALS, LocalCluster, wait_until
 from tests.conformance.tables import create_request
 from tests.support.dax import create_cluster, first_of_free_ports
@@ -65,11 +66,8 @@ class Cluster:
         self.local.stop()
 
     def read_cpu(self) -> Reading:
-        loops = {
-            name: int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0]) / 1e9
-            for name, pid in self._loops.items()
-        }
-        return loops | {ALL: cpu_seconds(self._pids) + of_ended_children()}
+        loops = {name: loop_cpu_seconds(pid) for name, pid in self._loops.items()}
+        return loops | {ALL: cpu_seconds(self._pids) + children_cpu_seconds()}
 
     def open(self, stack: ExitStack, interface: str) -> "Api":
         """Return an interface with new connections."""

@@ -13,10 +13,10 @@ import grpc
 import uvloop
 
 from proto import control_pb2, control_pb2_grpc
+from tests.bench.frame import cpu_seconds
 from tests.bench.overload.bystander import samples
 from tests.bench.sizes.meters import Meters, space_bytes
 from tests.bench.sizes.scratch_cluster import FREE_GB_MIN
-from tests.bench.systems import cpu_seconds
 from tests.cluster.harness import LocalCluster, data_directory, http_get, is_alive, wait_until
 
 POLL_S = 0.25

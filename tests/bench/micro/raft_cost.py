@@ -29,7 +29,6 @@ from raft.group import (
     Settings,
 )
 from raft.host import MultiRaftHost
-from tests.bench.micro.raft_turn import Machine, Sink
 
 NODES = [NodeId(name) for name in "abc"]
 CONFIGURATION = Configuration(tuple(Member(ReplicaId(i + 1), node) for i, node in enumerate(NODES)))
@@ -51,6 +50,29 @@ class Environment:
 
     def call_later(self, delay_s: float, function: Callable[[], None]) -> asyncio.TimerHandle:
         return self._loop.call_later(delay_s, function)
+
+
+class Machine:
+    applied = 10
+    term = 1
+
+    def apply(self, index: int, term: int, payload: bytes | None) -> None:
+        self.applied = index
+        self.term = term
+
+    def configure(self, *_: object) -> None:
+        pass
+
+    role_changed = leader_ready = snapshot_wanted = outdated = configure
+
+
+class Sink:
+    def may_apply(self, group: int, is_leader: bool) -> bool:
+        """Always."""
+        return True
+
+    def flush(self) -> None:
+        pass
 
 
 class Cluster:

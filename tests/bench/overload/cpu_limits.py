@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import cpu_seconds
 from tests.cluster.harness import signal_pid
 
 PERIOD_US = 20_000

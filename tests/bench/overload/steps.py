@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from tests.bench.frame import cpu_seconds
 from tests.bench.overload import indexes
 from tests.bench.overload.bystander import GAUGES, Bystander, Seen
 from tests.bench.overload.clients import CLIENTS, PROMPT_S, Clients
 from tests.bench.overload.cluster import LoadedCluster
-from tests.bench.systems import cpu_seconds
 
 CAPACITY_WORKERS = 32
 SUSTAINING_WORKERS = 64

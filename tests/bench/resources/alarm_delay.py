@@ -6,6 +6,7 @@ The cause is a refused conditional put in the first second of a minute, which is
 refuses the first attempt of the last notification, and the acting admin is killed while the alarms ring.
 """
 
+import argparse
 import json
 import queue
 import sys
@@ -125,4 +126,5 @@ def main():
 
 
 if __name__ == "__main__":
+    argparse.ArgumentParser(description=__doc__).parse_args()
     main()

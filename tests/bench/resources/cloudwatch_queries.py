@@ -6,6 +6,7 @@ The figures are CPU time of `quorate local`'s one thread, so they include the st
 busy machine too.
 """
 
+import argparse
 import asyncio
 import json
 import time
@@ -91,4 +92,5 @@ async def main():
 
 
 if __name__ == "__main__":
+    argparse.ArgumentParser(description=__doc__).parse_args()
     main()

@@ -13,22 +13,13 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.bench.partitions import create
+from tests.bench.frame import create, memory_mb
 from tests.cluster.harness import LocalCluster, running_cluster
 from tests.cluster.workload import WireClient
 
 MEGABYTE = 1_000_000
 CLIENTS = 8
 ITEM_BYTES = 400
-
-
-def memory_mb(pid: int) -> tuple[float, float]:
-    """Proportional and resident memory of a process."""
-    fields = {}
-    for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()[1:]:
-        name, value, *_ = line.split()
-        fields[name] = int(value) * 1024 / MEGABYTE
-    return fields["Pss:"], fields["Rss:"]
 
 
 def disk_mb(directory: Path) -> float:

@@ -14,7 +14,6 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
 import uvloop
 from prometheus_client import CollectorRegistry
@@ -26,8 +25,8 @@ from storagenode.main import GC_THRESHOLDS
 from storagenode.monitoring.metrics import MeasuredLog, NodeCollector
 from storagenode.replicas.checkpoints import Checkpoints
 from storagenode.workers.regions.measures import RegionCollector
-from tests.bench.partitions import cluster_of
-from tests.cluster.harness import LocalCluster, wait_until
+from tests.bench.frame import cluster_of, cpu_seconds, create
+from tests.cluster.harness import LocalCluster
 from tests.cluster.workload import WireClient
 from tests.support.partition import MEMBERS, fresh_state
 from tests.unit.storagenode.fake_host import FakeHost, make_node
@@ -42,56 +41,24 @@ NEW_TABLES = 5
 SCRAPES = 5
 
 
-def create(client: WireClient, name: str, partitions: int, *, is_full: bool = False) -> None:
-    """An active table. A full one has a stream, time to live, items, and half of its partitions in an index."""
-    definition: dict[str, Any] = {
-        "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}]
-    }
-    if is_full:
-        partitions //= 2
-        definition["AttributeDefinitions"].append({"AttributeName": "g", "AttributeType": "S"})
-        definition["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
-        definition["GlobalSecondaryIndexes"] = [
-            {
-                "IndexName": "by-g",
-                "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}],
-                "Projection": {"ProjectionType": "ALL"},
-            }
-        ]
-    client.call(
-        "CreateTable",
-        TableName=name,
-        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-        BillingMode="PAY_PER_REQUEST",
-        Tags=[{"Key": "quorate:partitions", "Value": str(partitions)}],
-        **definition,
-    )
-    wait_until(
-        lambda: client.call("DescribeTable", TableName=name)["Table"]["TableStatus"] == "ACTIVE",
-        300,
-        f"{name} active",
-    )
-    if is_full:
-        expiry = {"Enabled": True, "AttributeName": "until"}
-        client.call("UpdateTimeToLive", TableName=name, TimeToLiveSpecification=expiry)
-        until = {"N": str(int(time.time()) + 86_400)}
-        items = [{"pk": {"S": f"k{n}"}, "g": {"S": f"g{n}"}, "until": until} for n in range(25)]
-        puts = [{"PutRequest": {"Item": item}} for item in items]
-        client.call("BatchWriteItem", RequestItems={name: puts})
-
-
-def cpu_seconds(pid: int) -> float:
-    """Of a process and its threads, to the nanosecond: the clock ticks of /proc are too coarse for an idle one."""
-    return time.clock_gettime(~pid << 3 | 2)  # as clock_getcpuclockid(3) makes the clock's id
+def create_full(client: WireClient, name: str, partitions: int) -> None:
+    """Create a table with a stream, time to live, items, and half of its partitions in an index."""
+    create(client, name, partitions // 2, indexes={"by-g": ("g",)}, stream="NEW_IMAGE")
+    expiry = {"Enabled": True, "AttributeName": "until"}
+    client.call("UpdateTimeToLive", TableName=name, TimeToLiveSpecification=expiry)
+    until = {"N": str(int(time.time()) + 86_400)}
+    items = [{"pk": {"S": f"k{n}"}, "g": {"S": f"g{n}"}, "until": until} for n in range(25)]
+    puts = [{"PutRequest": {"Item": item}} for item in items]
+    client.call("BatchWriteItem", RequestItems={name: puts})
 
 
 def show_cpu(cluster: LocalCluster, what: str, seconds: float) -> None:
     """Print the share of a core that each process uses from now on."""
     pids = {process["name"]: process["pid"] for process in cluster.processes()}
     pids["supervisor"] = cluster.up_process.pid
-    before = {name: cpu_seconds(pid) for name, pid in pids.items()}
+    before = {name: cpu_seconds([pid]) for name, pid in pids.items()}
     time.sleep(seconds)
-    used = {name: (cpu_seconds(pid) - before[name]) / seconds for name, pid in pids.items()}
+    used = {name: (cpu_seconds([pid]) - before[name]) / seconds for name, pid in pids.items()}
     each = ", ".join(f"{name} {share * 100:.2f}" for name, share in used.items())
     print(f"  {what}: {sum(used.values()) * 100:.1f} % of a core ({each})", flush=True)
 
@@ -122,7 +89,7 @@ def idle_cluster(partitions: int, seconds: int, busy: int, *, is_full: bool) -> 
         began = time.monotonic()
         tables = partitions // TABLE_PARTITIONS
         for number in range(tables):
-            create(client, f"idle{number}", TABLE_PARTITIONS, is_full=is_full)
+            (create_full if is_full else create)(client, f"idle{number}", TABLE_PARTITIONS)
         print(f"  made in {time.monotonic() - began:.1f} s", flush=True)
         client.close()
         time.sleep(SETTLE_S - 30)

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tests.bench.systems import Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds
+from tests.bench.systems import Quorate
 from tests.cluster.workload import AUTHORIZATION
 
 TABLE = "loaded"

@@ -33,7 +33,7 @@ from typing import Any
 
 import uvloop
 
-from tests.bench.resources.greedy import Raw
+from tests.bench.raw_connection import Raw
 from tests.bench.sizes.clients import BatchWriter, Client, Items, Latencies, open_loop, probing
 from tests.bench.sizes.meters import Meters
 from tests.bench.sizes.scratch_cluster import positive

@@ -33,7 +33,7 @@ from proto import admin_pb2
 from proto.wire.messages import Discover
 from router import main as router_main
 from router.routing.table_sizes import TableSizes
-from tests.bench.scaling import markdown
+from tests.bench.frame import markdown
 from tests.support.modelled_cluster import (
     CATALOG,
     LARGEST,

@@ -16,12 +16,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.bench.backups import BUCKET, item_of, percentile
-from tests.bench.consumers import _rss_bytes, create
-from tests.bench.systems import ROOT, Quorate, cpu_seconds
+from tests.bench.frame import cpu_seconds, create, item_of, percentile, resident_bytes
+from tests.bench.systems import ROOT, Quorate
 from tests.cluster.harness import wait_until
 from tests.cluster.workload import WireClient
 
+BUCKET = "bench"
 ROLES = ("admin", "storagenode", "router")
 POLL_S = 0.1
 QUIET_CORES = 0.1
@@ -98,7 +98,7 @@ class Loading:
 
         def is_active() -> bool:
             for role, pids in self._pids.items():
-                memory[role] = max(memory[role], *map(_rss_bytes, pids))
+                memory[role] = max(memory[role], *map(resident_bytes, pids))
             described = self._client.call("DescribeTable", TableName=table)
             return described["Table"]["TableStatus"] == "ACTIVE"
 

@@ -8,7 +8,7 @@ import time
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-from tests.bench.systems import cpu_seconds
+from tests.bench.frame import cpu_seconds
 from tests.cluster.harness import LocalCluster, data_directory
 
 RESTING_CORES = 0.08

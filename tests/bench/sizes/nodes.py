@@ -28,10 +28,10 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench.compare import begin_load, outcome_of
-from tests.bench.scaling import GET, PUT, TITLES, markdown, started
+from tests.bench.frame import cpu_seconds, markdown, started
 from tests.bench.sizes.events import EVENTS, count_events
-from tests.bench.systems import ROOT, UNDIVIDED, Quorate, cpu_seconds
+from tests.bench.systems import ROOT, UNDIVIDED, Quorate
+from tests.bench.wrk.rounds import GET, PUT, TITLES, begin_load, outcome_of
 from tests.cluster.harness import data_directory, wait_until
 
 TABLE = "spread"

@@ -1,1 +1,1 @@
-"""The scripts of wrk."""
+"""The scripts of wrk. `rounds` runs `load.lua`, and `access` runs `prepared.lua`."""

@@ -2,7 +2,7 @@
 -- BENCH_OPERATION (get_strong get_eventual put update query, batch_write and batch_get of 25 items, ycsb_a, or a
 -- transaction, see below), BENCH_KEYS (how many keys), BENCH_TOKEN (marks what this run
 -- wrote), BENCH_TABLE (of gets, puts, batches and `transact_2_spread`; bench),
--- BENCH_PAD (characters in each of an item's two texts; 40). ../etcd/calls.py has the same load for etcd.
+-- BENCH_PAD (characters in each of an item's two texts; 40). ../baselines/etcd/calls.py has the same load for etcd.
 local operation = os.getenv("BENCH_OPERATION")
 local keys = tonumber(os.getenv("BENCH_KEYS"))
 local token = os.getenv("BENCH_TOKEN")

@@ -28,7 +28,7 @@ GOOD_WRITERS = 4
 TIMEOUT_S = 120.0
 
 
-def definition(name: str, *, has_local_index: bool) -> dict[str, Any]:
+def definition(name: str) -> dict[str, Any]:
     def schema(*names: str) -> list[dict[str, str]]:
         kinds = ("HASH", "RANGE")
         return [{"AttributeName": n, "KeyType": k} for n, k in zip(names, kinds, strict=True)]
@@ -42,7 +42,7 @@ def definition(name: str, *, has_local_index: bool) -> dict[str, Any]:
             }
         ]
 
-    types = {"pk": "S", "sk": "N", "status": "S"} | ({"rank": "N"} if has_local_index else {})
+    types = {"pk": "S", "sk": "N", "status": "S", "rank": "N"}
     return {
         "TableName": name,
         "BillingMode": "PAY_PER_REQUEST",
@@ -51,7 +51,7 @@ def definition(name: str, *, has_local_index: bool) -> dict[str, Any]:
             {"AttributeName": n, "AttributeType": t} for n, t in types.items()
         ],
         "GlobalSecondaryIndexes": index(GLOBAL, "status", "pk"),
-        **({"LocalSecondaryIndexes": index(LOCAL, "pk", "rank")} if has_local_index else {}),
+        "LocalSecondaryIndexes": index(LOCAL, "pk", "rank"),
     }
 
 
@@ -296,13 +296,11 @@ def rewind(model: Model, *arguments: str) -> dict[str, Any]:
 
 
 class Undone(NamedTuple):
-    """A mistake and its rewind. `seconds` run from the command's first start to its last end."""
+    """A mistake and its rewind."""
 
     spoiled: dict[int, Item | None]
     arguments: list[str]
     report: dict[str, Any]
-    seconds: float
-    good_writes: int
 
 
 def spoil_and_rewind(
@@ -320,7 +318,7 @@ def spoil_and_rewind(
         arguments = ["--to", now(), "--partition-keys-from", str(file)]
         model.write(spoiled)
         good.wait_for_writes()
-        began, first_start, victim = time.monotonic(), "", ""
+        first_start, victim = "", ""
         if rate_under_faults:
             with Rewinding(model, *arguments, "--yes", "--rate", str(rate_under_faults)) as running:
                 first_start = running.announced()
@@ -332,7 +330,6 @@ def spoil_and_rewind(
             start = running.announced()
             good.may_race = True
             report = running.report()
-        seconds = time.monotonic() - began
     if victim:
         model.cluster.restart(victim)
         model.cluster.wait_process_ready(victim, TIMEOUT_S)
@@ -342,7 +339,7 @@ def spoil_and_rewind(
     assert sum(counts.values()) == count, counts
     assert good.raced <= left_alone <= good.touched
     assert report["continued"] == (counts["back_already"] > 0) == bool(rate_under_faults)
-    return Undone(spoiled, arguments, report, seconds, len(good.answered))
+    return Undone(spoiled, arguments, report)
 
 
 def _cause_faults(model: Model, spoiled: dict[int, Item | None]) -> str:

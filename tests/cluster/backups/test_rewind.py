@@ -31,7 +31,7 @@ SOON = ("--archive-interval", "0.2")
 def loaded(cluster, name, size):
     """Return the model of a new table with indexes, a stream, and an archive that has its items."""
     client, model = cluster.client(), Model(cluster, name, size)
-    client.create_table(**definition(name, has_local_index=True), **STREAM)
+    client.create_table(**definition(name), **STREAM)
     settled(client, name)
     model.write({number: first_item(number) for number in range(size)})
     keep_history(client, name)
