@@ -274,7 +274,7 @@ class Router:
         """Whether the router has a copy of the catalog that it may serve from, and the cluster's master key."""
         return (
             self.catalog.is_ready
-            and not self.client.continuity.is_in_doubt
+            and not self.client.continuity.is_suspect
             and may_be_ready(self.auth_mode, self.keyring_watch)
         )
 

@@ -111,8 +111,8 @@ def search(flags: argparse.Namespace) -> int:
         _say("the trail begins after --since, and its older files have been rotated away")
     if not count:
         _say("no event matches")
-    doubts = reader.damaged, reader.rewritten, reader.has_gaps, reader.begins_late
-    return EXIT_INCOMPLETE if any(doubts) else 0
+    reasons = reader.damaged, reader.rewritten, reader.has_gaps, reader.begins_late
+    return EXIT_INCOMPLETE if any(reasons) else 0
 
 
 def _say(message: str) -> None:

@@ -124,7 +124,7 @@ def add_auth(commands: Any) -> None:
     add_consent(
         remove,
         "--without-proof",
-        "also remove a key that nothing is known to need, but that is in doubt",
+        "also remove a key that nothing is known to need, although there is no proof",
     )
     remove.add_argument("file", metavar="FILE", type=Path, help="a file of master keys")
     remove.add_argument(

@@ -24,7 +24,7 @@ def fetch_with_keys(admin: AdminTarget, wait_s: float = WAIT_S) -> admin_pb2.Enc
 
 
 def describe_keys(accounts: Iterable[admin_pb2.KeyAccount]) -> Iterator[str]:
-    """Yield, for each key, a line with its verdict, and below that its needs or doubts."""
+    """Yield, for each key, a line with its verdict, and below that its needs or the reasons to keep it."""
     for account in accounts:
         name = f"{'master' if account.is_master_key else 'KMS'} key {account.id}"
         if account.can_be_removed and account.is_master_key:
@@ -33,7 +33,7 @@ def describe_keys(accounts: Iterable[admin_pb2.KeyAccount]) -> Iterator[str]:
             yield f"{name} can be removed, unless an application has encrypted with it"
         elif not account.needs:
             yield f"{name} must be kept for now:"
-            yield from (f"  {doubt}" for doubt in account.doubts)
+            yield from (f"  {reason}" for reason in account.doubts)
         else:
             is_lacking = account.is_master_key and not account.is_given
             yield f"{name}{', WHICH THIS ADMIN LACKS,' * is_lacking} is needed by:"

@@ -133,7 +133,7 @@ class _Run:
             [] if flags.only else [*gaps, *(f"{it} cannot be read here" for it in templates.unread)]
         )
         self._gaps += [
-            it for plan in self._plans if plan.wanted for it in plan.wanted.origin.doubts
+            it for plan in self._plans if plan.wanted for it in plan.wanted.origin.slip_reasons
         ]
         for line in report.plan_lines(self._plans, self._left_out):
             say(line)

@@ -80,7 +80,7 @@ class Origin:
         omitted: The parameters that are used and not given.
         fallbacks: What was missed while a setting was evaluated, in words.
         defaults: Those of these words that stand for the plain default of a declared parameter.
-        doubts: What may be a slip in the templates, with its place.
+        slip_reasons: What may be a slip in the templates, with its place.
     """
 
     file: str = ""
@@ -88,7 +88,7 @@ class Origin:
     omitted: frozenset[str] = frozenset()
     fallbacks: frozenset[Mention] = frozenset()
     defaults: frozenset[str] = frozenset()
-    doubts: tuple[str, ...] = ()
+    slip_reasons: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

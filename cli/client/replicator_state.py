@@ -152,7 +152,7 @@ class ShardPosition(msgspec.Struct, omit_defaults=True):
     is_old: bool = False
 
 
-class Doubts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class SuspectKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What may be wrong at the target although the positions have passed it. See `following/unanswered.py`.
 
     Attributes:
@@ -183,7 +183,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         is_skipping: Whether the positions were reached without writing; see `Options.is_skipping`.
         drained: The token of the last drain that was completed.
         last_keys: The keys that were changed last before that drain, the newest last.
-        doubts: None if the replicator's release stores none.
+        suspect_keys: None if the replicator's release stores none.
         held_indexes: The indexes that the target does without for a while; see `copying/left_out.py`.
         failure: Why the last replicator stopped, if it failed.
     """
@@ -201,7 +201,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     is_skipping: bool = False
     drained: str = ""
     last_keys: list[Key] = []
-    doubts: Doubts | None = None
+    suspect_keys: SuspectKeys | None = msgspec.field(default=None, name="doubts")
     held_indexes: dict[str, dict[str, Any]] = {}
     failure: str = ""
 

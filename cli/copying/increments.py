@@ -39,14 +39,14 @@ class Increments:
         self._store = store
         self._target = target
         self._wishes = wishes
-        self._doubts: list[str] = []  # why the table may lack changes
+        self._reasons: list[str] = []  # why the table may lack changes
 
     def run(self, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> int:
         """Apply the exports at the place that the table has not got yet, and return the exit code."""
         store = self._store
         found = store.read(partial(exports.read_summaries, store.objects, store.only))
         for name in (name for name, summary in found.items() if summary is None):
-            self._doubts.append(
+            self._reasons.append(
                 f"the export {name} has no {SUMMARY}, so it is not finished, and is left out"
             )
         finished = {name: summary for name, summary in found.items() if summary is not None}
@@ -73,13 +73,13 @@ class Increments:
         if skipped := len(chain) - len(pending):
             print(f"{name}: skips {counted(skipped, 'export')} that it has got before", file=out)
         if applied.refused:
-            self._doubts.append(
+            self._reasons.append(
                 f"it has refused {counted(applied.refused, 'change')} before. {FORGET}"
             )
         changes = self._checked(pending, table, err) if pending else {}
         until = pending[-1].until if pending else applied.until
         assert until is not None, "the chain has an export, which is new or noted"
-        self.outcome |= {"as_of": until.isoformat(), "skipped": skipped, "doubts": self._doubts}
+        self.outcome |= {"as_of": until.isoformat(), "skipped": skipped, "doubts": self._reasons}
         if self._wishes.dry_run:
             count = sum(each.summary.item_count for each in pending)
             print(f"{name}: would apply {count} changes, up to {until}", file=out)
@@ -93,9 +93,9 @@ class Increments:
             print(
                 f"{name}: {self.outcome['written']} changes applied; it is as of {until}", file=out
             )
-        for doubt in self._doubts:
-            tell(err, f"{name} may lack changes: {doubt}")
-        return EXIT_INCOMPLETE if self._doubts else 0
+        for reason in self._reasons:
+            tell(err, f"{name} may lack changes: {reason}")
+        return EXIT_INCOMPLETE if self._reasons else 0
 
     def _checked(
         self, pending: Sequence[exports.Increment], table: Members, err: TextIO
@@ -116,7 +116,7 @@ class Increments:
         if untold:
             self._check_images(untold, changes, name)
         if untold := [each for each in untold if not each.summary.has_filter]:
-            self._doubts.append(
+            self._reasons.append(
                 f"the target cannot tell whether {counted(len(untold), 'export')} had a filter. If none has,"
                 " give --unfiltered"
             )
@@ -154,7 +154,7 @@ class Increments:
         self.outcome |= {
             "written": writer.written,
             "refused": writer.refused,
-            "is_whole": not (writer.refused or self._doubts),
+            "is_whole": not (writer.refused or self._reasons),
         }
         return not writer.refused
 
@@ -171,7 +171,7 @@ class Increments:
             )
         except Refused:
             if summary.has_filter:
-                self._doubts.append(f"{about} has a filter")
+                self._reasons.append(f"{about} has a filter")
             return False
         if text := spec.get("ProjectionExpression"):
             projection = parse_projection(text, spec.get("ExpressionAttributeNames"))
@@ -182,7 +182,7 @@ class Increments:
                         " attributes. Nothing was written: take an export without one"
                     )
         if spec:
-            self._doubts.append(f"{about} has a filter")
+            self._reasons.append(f"{about} has a filter")
         return True
 
     def _check_images(

@@ -38,7 +38,7 @@ def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: Text
     """Scrub indexes and print the findings; return the exit code: 0 when all were compared, and none differed."""
     indexes = bad = passed_over = 0
     # A strong table's indexes are another cluster's, and count only if they were asked for.
-    doubted = (index_scrub.FILLING, *[index_scrub.STRONG] * bool(table_name))
+    unproven = (index_scrub.FILLING, *[index_scrub.STRONG] * bool(table_name))
     is_whole = True
     try:
         with admin_stub(admin, LONG_CALLS) as stub:
@@ -46,7 +46,7 @@ def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: Text
                 is_good, lines = index_scrub.describe(result)
                 if result.status in (index_scrub.FILLING, index_scrub.DELETING, index_scrub.STRONG):
                     passed_over += 1
-                    is_whole &= result.status not in doubted
+                    is_whole &= result.status not in unproven
                 else:
                     indexes += 1
                     bad += not is_good

@@ -163,8 +163,8 @@ def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]
                 decided[each.id] = set(each.keys)
     partial = {}
     for id_, known in sorted(keys.items()):
-        doubted = decided[id_] - intents.get(id_, set()) if id_ in decided else known
-        if any(start <= key < end for key in doubted for start, end in lost):
+        suspect = decided[id_] - intents.get(id_, set()) if id_ in decided else known
+        if any(start <= key < end for key in suspect for start, end in lost):
             partial[id_] = known
     return partial
 
@@ -236,10 +236,10 @@ def _sort_groups(
             plan.vanished.append(row)
             unchanged.add(row.group)
             continue
-        is_doubted = plan.has_lost_catalog or row.group in lost
-        if is_doubted and survey.copies(row.group) and row.group not in plan.discarded:
+        is_suspect = plan.has_lost_catalog or row.group in lost
+        if is_suspect and survey.copies(row.group) and row.group not in plan.discarded:
             continue
-        if is_doubted and owners.is_in_service(row):
+        if is_suspect and owners.is_in_service(row):
             plan.vanished.append(row)
         else:  # (the job that creates or deletes a partition copes with lost disks)
             unchanged.add(row.group)

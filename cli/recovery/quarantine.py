@@ -73,10 +73,10 @@ def quarantines(
         if is_stretch:
             # A table that is being restored gets `strong` later, and must not acknowledge alone then.
             is_hit = plan.has_lost_catalog or table.table_id in restarted
-            is_doubted = plan.has_lost_catalog and table.strong is not None
+            is_suspect = plan.has_lost_catalog and table.strong is not None
         else:
-            is_hit = is_doubted = may_have_converted and not table.is_remote
-        names = confirmers(table) if is_doubted else awaited(table)
+            is_hit = is_suspect = may_have_converted and not table.is_remote
+        names = confirmers(table) if is_suspect else awaited(table)
         unconfirmed = tuple(each for each in names if each not in others.waived)
         if is_hit:
             yield table, Quarantine(unconfirmed, needs_copy)

@@ -36,15 +36,15 @@ def read_keys(path: Path, kind: str = "S") -> list[str]:
     if not keys:
         # No keys would mean the whole table.
         raise CommandFailed(f"{_FLAG}: {path} has no keys")
-    if not is_result and (doubt := next(filter(None, map(_doubt, keys)), None)):
+    if not is_result and (reason := next(filter(None, map(_reason, keys)), None)):
         raise CommandFailed(
-            f"{_FLAG}: {doubt}. Give the keys as"
+            f"{_FLAG}: {reason}. Give the keys as"
             ' `quorate sql --json` prints them: [{"key": "a"}, {"key": "b"}]'
         )
     return keys
 
 
-def _doubt(line: str) -> str:
+def _reason(line: str) -> str:
     """Why a line may not be the key that was meant, or ""."""
     if _ALTERED.fullmatch(line) or has_apostrophe(line):
         return f"CSV or an editor may have added the quotes or blanks of {line!r}"

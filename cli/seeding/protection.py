@@ -83,7 +83,7 @@ def _of_json(table: Table) -> dict[str, Callable[[], Any]]:
 def _of_template(resource: Resource, seed: Seed, inputs: Inputs) -> dict[str, Callable[[], Any]]:
     for each in oddities(resource.kind, resource.value):
         if each.is_misplaced:
-            raise SeedError(*each.doubt.split(": ", 1))
+            raise SeedError(*each.reason.split(": ", 1))
     properties = own = resource.value["Properties"]
     region = resource.value.child({"Ref": "AWS::Region"}, "")
     stream = "StreamSpecification"

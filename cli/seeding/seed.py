@@ -50,7 +50,9 @@ class Seed:
             SeedError: A table has two different definitions, or items have no table.
         """
         self.parts = parts = list(parts)
-        self.warnings = [warning for part in parts for warning in (*part.warnings, *part.doubts)]
+        self.warnings = [
+            warning for part in parts for warning in (*part.warnings, *part.slip_reasons)
+        ]
         self._exists = exists
         self.definitions: dict[str, Table] = {}
         self._define([table for part in parts for table in part.tables])

@@ -99,8 +99,8 @@ class Contents:
     """What one file or export holds.
 
     `expiries` are UpdateTimeToLive requests. `resources` are those of templates that make no table, whatever their
-    Condition says. `stacks` return the names of the templates' stacks, as `Resource.stack` does. `doubts` name
-    what may be a slip in a template, outside its tables.
+    Condition says. `stacks` return the names of the templates' stacks, as `Resource.stack` does. `slip_reasons`
+    name what may be a slip in a template, outside its tables.
     """
 
     tables: list[Table] = field(default_factory=list)
@@ -109,7 +109,7 @@ class Contents:
     warnings: list[str] = field(default_factory=list)
     resources: list[Resource] = field(default_factory=list)
     stacks: list[Callable[[], str]] = field(default_factory=list)
-    doubts: list[str] = field(default_factory=list)
+    slip_reasons: list[str] = field(default_factory=list)
 
     def add(self, other: "Contents") -> None:
         """Append what another part of the file holds."""
@@ -119,4 +119,4 @@ class Contents:
         self.warnings += other.warnings
         self.resources += other.resources
         self.stacks += other.stacks
-        self.doubts += other.doubts
+        self.slip_reasons += other.slip_reasons

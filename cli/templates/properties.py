@@ -159,12 +159,12 @@ class Oddity(NamedTuple):
 
     Attributes:
         path: Its place below Properties, or else below the resource.
-        doubt: Says with its place why it may be a slip; empty if it is none.
+        reason: Says with its place why it may be a slip; empty if it is none.
         is_misplaced: Whether it certainly belongs elsewhere in the resource.
     """
 
     path: str
-    doubt: str
+    reason: str
     is_misplaced: bool = False
 
 
@@ -203,8 +203,8 @@ def oddities(kind: str, resource: Value) -> Iterator[Oddity]:
 
 def _unknown(owner: Value, name: str, path: str, lacking: Collection[str]) -> Oddity:
     problem = "does not belong here: check its indentation" if name in _ALL_NAMES else "is unknown"
-    doubt = "" if name in _NOT_APPLIED else f"{owner.place}: {name} {problem}"
-    return Oddity(f"{path}.{name}", doubt, name in lacking)
+    reason = "" if name in _NOT_APPLIED else f"{owner.place}: {name} {problem}"
+    return Oddity(f"{path}.{name}", reason, name in lacking)
 
 
 def _oddities(value: Value, shape: Any, path: str, lacking: Collection[str]) -> Iterator[Oddity]:

@@ -48,9 +48,11 @@ def add_service(service: dict[str, Any], file: Path, deployment: Deployment) -> 
     template: dict[str, Any] = {}
     # The framework's own sections begin in lower case, and `custom` may hold anything.
     own = [name for name in service if name[:1].islower() and name != "extensions"]
-    deployment.contents.doubts += stray_parts(file, service, own)
+    deployment.contents.slip_reasons += stray_parts(file, service, own)
     for part in resources.elements() if isinstance(resources.get(), list) else [resources]:
-        deployment.contents.doubts += stray_parts(part.place, part.get(), (*SECTIONS, "extensions"))
+        deployment.contents.slip_reasons += stray_parts(
+            part.place, part.get(), (*SECTIONS, "extensions")
+        )
         for name in _SECTIONS:
             template[name] = part[name].get(partial(variables.merge, template.get(name)))
         extensions = partial(variables.merge, template["Resources"])

@@ -121,15 +121,15 @@ class Stack(Functions):
         passed_over = self._deployment.passed_over
         self._deployment.contents.stacks.append(self._stack_name)
         self._note_macros()
-        doubts = self._deployment.contents.doubts
-        doubts += self._doubts()
+        slip_reasons = self._deployment.contents.slip_reasons
+        slip_reasons += self._slip_reasons()
         for name, raw in self._root.get(lambda _: self._all_resources()).items():
             resource = self._resource(name)
             try:
                 kind = resource["Type"].text()
             except SeedError as error:
                 self._warn(f"{error}; the resource is skipped")
-                doubts += stray_parts(f"{self._file} Resources", {name: raw})
+                slip_reasons += stray_parts(f"{self._file} Resources", {name: raw})
                 passed_over.add(f"{name} (its Type cannot be read)")
                 self._note(name, "", resource)
                 continue
@@ -137,7 +137,7 @@ class Stack(Functions):
                 passed_over.add(kind)
                 self._note(name, kind, resource)
                 if is_mistyped(kind):
-                    doubts.append(f"{resource.place}: skipped: {kind} is no known type")
+                    slip_reasons.append(f"{resource.place}: skipped: {kind} is no known type")
                 elif re.search(r"dynamo.*table$", kind, re.I):
                     self._warn(f"{resource.place}: skipped: {kind} is no known type of table")
             elif not is_created(resource):
@@ -152,7 +152,7 @@ class Stack(Functions):
                 else:
                     self._note(name, "", resource)
 
-    def _doubts(self) -> Iterator[str]:
+    def _slip_reasons(self) -> Iterator[str]:
         """Yield what CloudFormation would refuse outside the resources, and may have been meant for a table."""
         yield from stray_parts(self._file, self._template, SECTIONS)
         if isinstance(shared := self._template.get("Globals"), dict):
@@ -275,8 +275,8 @@ class Stack(Functions):
     def _warn_of_oddities(self, kind: str, resource: Value) -> None:
         try:
             for each in oddities(kind, resource):
-                if each.doubt:
-                    self._warn(each.doubt)
+                if each.reason:
+                    self._warn(each.reason)
         except SeedError as error:
             self._warn(str(error))
 

@@ -34,8 +34,8 @@ class Dated(NamedTuple):
     complete_us: int
 
 
-class Doubt(NamedTuple):
-    """A change that may have replaced a version which this region never had. See `Dated` for the fields."""
+class SuspectKey(NamedTuple):
+    """A key whose change may have replaced a version that this region never had. `Dated` has the fields."""
 
     key: bytes
     complete_us: int
@@ -57,7 +57,8 @@ class Dating:
     """Sorts the changes of one partition, with those of its ancestors, for the period (since, until] of stamps.
 
     Attributes:
-        needed_us: A `Doubt` whose `complete_us` reaches this is none. It can fall until all segments are read.
+        needed_us: A `SuspectKey` whose `complete_us` reaches this is cleared. It can fall until all segments are
+            read.
         late_us: The last arrival of a version from before the period; at least the period's start.
     """
 
@@ -79,10 +80,10 @@ class Dating:
             if each.complete_us >= self._since_us:
                 self.needed_us = min(self.needed_us, max(each.written_us, 1))
 
-    def in_period(self, changes: Sequence[Dated]) -> tuple[list[Change], list[Doubt]]:
-        """Return those of the feed's next changes that were written in the period, with stamps, and the doubts."""
+    def in_period(self, changes: Sequence[Dated]) -> tuple[list[Change], list[SuspectKey]]:
+        """Return the feed's next changes that were written in the period, with stamps, and the suspect keys."""
         written: list[Change] = []
-        doubts: list[Doubt] = []
+        suspects: list[SuspectKey] = []
         for key, body, time_us, stamp_us, region, complete_us in changes:
             # A new leader knows no watermark at first, but its partition has lost nothing.
             self._complete_us = max(self._complete_us, complete_us)
@@ -93,10 +94,10 @@ class Dating:
                 if self._complete_us >= self._since_us:
                     continue
                 if region is not None:
-                    doubts.append(Doubt(key, 0, region))
+                    suspects.append(SuspectKey(key, 0, region))
                 elif self._has_replicas:
-                    doubts.append(Doubt(key, self._complete_us, ""))
-        return written, doubts
+                    suspects.append(SuspectKey(key, self._complete_us, ""))
+        return written, suspects
 
     def earlier(self, changes: Iterable[Dated]) -> list[Change]:
         """Return the changes that were written before the period, whenever they came."""

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from runtime.archive.dating import Doubt
+from runtime.archive.dating import SuspectKey
 from runtime.archive.formats import Change
 from runtime.archive.sorted_runs import RECORD_OVERHEAD_BYTES, SortedRuns, key_of
 
@@ -32,7 +32,7 @@ class Changed(msgspec.Struct, array_like=True, gc=False):
         is_undone: Whether `new` is the body before a change after the period.
         has_old: Whether it was changed before the period too; if not, it began the period as the base copy has it.
         old: Its body at the start of the period then.
-        complete_us: The lowest of its doubts (`Doubt`); None if it has none.
+        complete_us: The lowest of its `SuspectKey` records; None if it is not suspect.
         region: The first region that those name, or empty.
         gone: Without `old` and `new`, another body that it has had, if any. Only a body has the key attributes.
     """
@@ -88,12 +88,12 @@ class Overlay:
             self._hashes.update(hash(change[0]) for change in changes)
         self._add(Changed(*change) for change in changes)
 
-    def add_doubts(self, doubts: Sequence[Doubt]) -> None:
-        """Note the doubts about changes that were added."""
-        self._add(Changed(key, complete_us=at_us, region=region) for key, at_us, region in doubts)
+    def add_suspects(self, suspects: Sequence[SuspectKey]) -> None:
+        """Note the suspect keys of changes that were added."""
+        self._add(Changed(key, complete_us=at_us, region=region) for key, at_us, region in suspects)
 
-    def drop_doubts(self, needed_us: int) -> None:
-        """Clear the items whose doubts all have at least this `complete_us`."""
+    def drop_suspects(self, needed_us: int) -> None:
+        """Clear the items whose `SuspectKey` records all have at least this `complete_us`."""
         self._needed_us = needed_us
 
     def add_undone(self, changes: Sequence[Change]) -> None:

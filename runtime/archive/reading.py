@@ -181,16 +181,16 @@ class PlanReader:
             return changes[of.after - segment.after : of.upto - segment.after]
 
         def add(changes: list[Dated]) -> None:
-            written, doubts = dating.in_period(changes)
+            written, suspects = dating.in_period(changes)
             overlay.add(written)
-            overlay.add_doubts(doubts)
+            overlay.add_suspects(suspects)
 
         def add_earlier(changes: list[Dated]) -> None:
             overlay.add_earlier(dating.earlier(changes))
 
         await self._pass_changes(piece, after, since_us, self._plan.at_us, add, read)
         if not overlay.is_empty:
-            await asyncio.to_thread(overlay.drop_doubts, dating.needed_us)
+            await asyncio.to_thread(overlay.drop_suspects, dating.needed_us)
             await self._pass_changes(piece, after, 0, dating.late_us, add_earlier, read)
         return overlay
 

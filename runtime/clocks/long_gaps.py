@@ -6,7 +6,7 @@ trusted. A new time that is over `--clock-jump-max` beyond it must run for `GAP_
 by it.
 
 Only time in which the node runs counts, since only then can somebody notice the date. A restart goes on with the
-rest of the wait. A correction of the date ends it, because the doubted time has not replaced the trusted one.
+rest of the wait. A correction of the date ends it, because the suspect time has not replaced the trusted one.
 """
 
 from typing import Final

@@ -744,7 +744,7 @@ class ClusterClient:
         node = link.node
         if node.usable:
             # Probe: a leader that is silent on its own link answers through another node.
-            self._doubt(node)
+            self._stop_using(node)
         node.use_forwarding(link)
         self._abandon_all(node)
 
@@ -809,9 +809,9 @@ class ClusterClient:
         With `keeps_writes`, each write stays until its group has another leader or its attempt times out.
         """
         if node.usable:
-            self._doubt(node)
+            self._stop_using(node)
             self._abandon_all(node, keeps_writes=keeps_writes)
 
-    def _doubt(self, node: NodeLink) -> None:
-        self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, node.doubt())
+    def _stop_using(self, node: NodeLink) -> None:
+        self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, node.suspect())
         self.forwardings.end_through(node)

@@ -88,7 +88,7 @@ class Continuity:
         self._round = 0
 
     @property
-    def is_in_doubt(self) -> bool:
+    def is_suspect(self) -> bool:
         """Whether the history is broken, or all nodes that answer are suspect or of another cluster."""
         if self.is_broken:
             return True

@@ -145,10 +145,10 @@ class NodeLink:
     """
 
     __slots__ = (
-        "_doubt",
         "_guard",
         "_identity",
         "_owner",
+        "_suspicion",
         "address",
         "asked_at",
         "dialer",
@@ -179,7 +179,7 @@ class NodeLink:
         self._owner = owner
         self.address = address
         self.direct: Link | None = None
-        self._doubt: object = None  # a token, while the direct link is up and silent
+        self._suspicion: object = None  # a token, while the direct link is up and silent
         self.link: Way | None = None
         self.usable = False
         self.is_forwarded = False
@@ -232,7 +232,7 @@ class NodeLink:
     def on_down(self, link: Link) -> None:
         """Handle the loss of the link: its requests are retried elsewhere."""
         if self.direct is link:
-            self.direct = self._doubt = None
+            self.direct = self._suspicion = None
             self.is_held = False
             if not self.is_forwarded:
                 self._lose_way()
@@ -245,7 +245,7 @@ class NodeLink:
         if self.forwarding is not None:
             self.forwarding.close("left")
 
-    def doubt(self) -> Callable[[], None]:
+    def suspect(self) -> Callable[[], None]:
         """Stop using the node until it sends something.
 
         Returns:
@@ -256,11 +256,11 @@ class NodeLink:
             self.forwarding.close("silent")
             return lambda: None
         self.usable = False
-        link, doubt = self.direct, object()
-        self._doubt = doubt
+        link, suspicion = self.direct, object()
+        self._suspicion = suspicion
 
         def close_if_silent() -> None:
-            if link is not None and self._doubt is doubt:
+            if link is not None and self._suspicion is suspicion:
                 link.close("silent")
 
         return close_if_silent
@@ -285,7 +285,7 @@ class NodeLink:
             # Answers that have not come by its end are lost. No timeout would notice that soon, because a read of
             # a feed may wait for many seconds.
             forwarding.leave(self._owner.repeater_of(self))
-        self._doubt = None
+        self._suspicion = None
         self.is_forwarded = False
         self.features = link.peer.features
         self._use(link)
@@ -302,7 +302,7 @@ class NodeLink:
 
     def on_messages(self, link: Link, messages: list[Message]) -> None:
         """Hand messages on. Any message shows that the node is there."""
-        if self._doubt is not None and self.direct is link:
+        if self._suspicion is not None and self.direct is link:
             self._use_direct(link)
         self._owner.take(self, messages)
 

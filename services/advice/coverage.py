@@ -29,11 +29,11 @@ class Coverage:
 
     Attributes:
         span: The part of them that figures are made of.
-        doubt: Why nothing can be called unused, as a sentence; empty if it can.
+        reason: Why nothing can be called unused, as a sentence; empty if it can.
     """
 
     span: Span
-    doubt: str
+    reason: str
 
 
 def searched(asked: Span) -> Span:

@@ -88,7 +88,7 @@ class GlobalIndexes(Feature):
             core.engine,
             self.feeder,
             GrpcEntryDigests(core.open_channel),
-            scrubber.why_in_doubt,
+            scrubber.why_suspect,
             core.platform.now,
         )
         self._schedule = IndexSchedule(

@@ -64,7 +64,7 @@ def under_rule(repairs: Repairs, old: RepairRule | None, new: RepairRule | None)
     return repairs
 
 
-def doubted_upto_us(
+def suspect_upto_us(
     repairs: Repairs, rule: RepairRule, forgotten_us: int, *, is_pulled: bool
 ) -> int:
     """Return the time stamp up to which a partition refuses another region's item, unless it has one of that key.

@@ -1,11 +1,11 @@
 """Decides whether a node holds all its copies, so that another node may be stopped.
 
-A node is *in doubt* from its start, and whenever it has fallen far behind or a voter of it has left service. The
-doubt ends when the node keeps up with its leaders and has every replica that the catalog expects of it. Only the
+A node is *suspect* from its start, and whenever it has fallen far behind or a voter of it has left service. That
+lasts until the node keeps up with its leaders and has every replica that the catalog expects of it. Only the
 catalog can tell that: an empty disk has no replica to ask, and a node that was away may have missed new partitions.
-The catalog is followed only during a doubt.
+The catalog is followed only while the node is suspect.
 
-Learners do not count. The replica that one is to replace either still serves, or keeps its own node in doubt.
+Learners do not count. The replica that one is to replace either still serves, or keeps its own node suspect.
 
 Readiness carries this verdict, because Kubernetes' disruption budgets read nothing else. A webhook would need
 rights over the whole Kubernetes, and a dead controller would leave the budget open. The node judges itself, since
@@ -33,7 +33,7 @@ from storagenode.replicas.replica import Replica
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 2.5
-DOUBT_POLL_S: Final = 1.0
+SUSPECT_POLL_S: Final = 1.0
 START_POLL_S: Final = 0.1
 START_S: Final = 10.0
 """For this long after its start a node looks more often, so that one that has missed little is ready at once."""
@@ -73,7 +73,7 @@ class OwnCopies:
     def are_whole(self) -> bool:
         """Whether the node has all its replicas, in service and not far behind."""
         if any(map(_is_lost_voter, self._node.replicas.values())):
-            self._catch_up.doubt()
+            self._catch_up.suspect()
         return self._catch_up.is_in_step(self._node.now())
 
     def progress(self) -> dict[int, tuple[int, int]]:
@@ -95,13 +95,13 @@ class OwnCopies:
     async def run(self) -> None:
         """Poll until cancelled; `disconnect` follows."""
         while True:
-            await self._outlast_doubt()
+            await self._outlast_suspicion()
             log.info("this node has all its copies")
             while self._poll(is_complete=True):  # noqa: ASYNC110
                 await asyncio.sleep(POLL_S)
             log.info("this node lacks copies, or is far behind")
 
-    async def _outlast_doubt(self) -> None:
+    async def _outlast_suspicion(self) -> None:
         while not (self._takes_part() and self._peers.up()):
             # A node that is a cluster by itself can have missed nothing.
             own = self._node.replicas.get(CATALOG_GROUP)
@@ -127,14 +127,14 @@ class OwnCopies:
 
     async def _pause(self) -> None:
         is_starting = self._node.now() < self._started_at + START_S
-        await asyncio.sleep(START_POLL_S if is_starting else DOUBT_POLL_S)
+        await asyncio.sleep(START_POLL_S if is_starting else SUSPECT_POLL_S)
 
     def _poll(self, *, is_complete: bool) -> bool:
         """Look at all logs, and return whether the node is in step. `is_complete`: it misses no replica."""
         now = self._node.now()
         self._catch_up.observe(now, dict(self._positions()))
         if not (is_complete and self._takes_part()):
-            self._catch_up.doubt()
+            self._catch_up.suspect()
         return self._catch_up.is_in_step(now)
 
     def _positions(self) -> Iterator[tuple[int, Position]]:

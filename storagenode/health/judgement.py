@@ -219,7 +219,7 @@ class CatchUp:
         gained = self.lag_max - self.lag
         return gained if gained >= GAIN_MIN * self.lag_max else 0, self.lag_max
 
-    def doubt(self) -> None:
+    def suspect(self) -> None:
         """Take the node to be behind until it has shown otherwise."""
         self._quick_rounds = 0
 
@@ -230,7 +230,7 @@ class CatchUp:
         self.lag_max = self.lag if is_in_step else max(self.lag_max, self.lag)
         is_quick = now - self._began <= IN_STEP_S
         if not (is_in_step or is_quick):
-            self.doubt()
+            self.suspect()
         self._goals = _unreached(self._goals, positions)
         if not self._goals:
             self._quick_rounds += is_quick

@@ -265,8 +265,8 @@ class Scrubber:
                 raise NotCompared(f"group {group} is led elsewhere now")
         return done.result()
 
-    async def why_in_doubt(self, group: int) -> str:
-        """Scrub a group that is led here. Return why our replica is in doubt; empty if a majority agrees."""
+    async def why_suspect(self, group: int) -> str:
+        """Scrub a group that is led here. Return why our replica is suspect; empty if a majority agrees."""
         replica = self._node.replicas.get(GroupId(group))
         try:
             verdicts = (await self.scrub(group)).verdicts

@@ -128,9 +128,9 @@ class Rotation(Reconciler):
                 else:
                     following = self._secret_cipher.rotated(keyring, newest)
                 return [update(replace(following, ends_sessions=True))], False
-            if not key_id and (doubt := await self._doubt(present, newest, objection)):
+            if not key_id and (reason := await self._why_unfit(present, newest, objection)):
                 raise RotationRefused(
-                    f"its newest master key, {newest.key_id}, {doubt}. Add one with `quorate auth new-master-key`,"
+                    f"its newest master key, {newest.key_id}, {reason}. Add one with `quorate auth new-master-key`,"
                     f" or give --to-key {newest.key_id} if this cluster is to use it"
                 )
             # The backups that exist would be encrypted again, under a key that nobody has saved.
@@ -144,7 +144,7 @@ class Rotation(Reconciler):
 
         return await self._catalog.change(plan, ATTEMPTS_MAX)
 
-    async def _doubt(
+    async def _why_unfit(
         self, present: MasterKey, newest: MasterKey, objection: Objection | None
     ) -> str:
         # Marking the cluster's key as read-only has made an older line the newest, and that key may have leaked.

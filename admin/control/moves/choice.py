@@ -115,17 +115,17 @@ class _Plan:
             held = loads[node.node_id].size
             return node.space.can_spare(partition.group, partition.size, held)
 
-        doubtful = {
+        tight = {
             node.node_id: node
             for node in self.nodes
             if largest and (node.space.refused or not fits(largest, node))
         }
         return lambda partition, copyset: (
-            not doubtful
+            not tight
             or all(
-                fits(partition, doubtful[node_id])
+                fits(partition, tight[node_id])
                 for node_id in copyset.difference(partition.members.values())
-                if node_id in doubtful
+                if node_id in tight
             )
         )
 

@@ -138,7 +138,7 @@ class _Evidence:
         if max(states) >= State.DROPPED:
             return LEAVING, ""
         if is_unfilled:
-            return FILLING, _hindrance(proof) or next(self._doubts(region), "")
+            return FILLING, _hindrance(proof) or next(self._reasons(region), "")
         if proof.unfilled_partitions:
             empty = counted(proof.unfilled_partitions, "partition refuses", "partitions refuse")
             return FILLING, "; ".join(filter(None, (f"{empty} clients", _hindrance(proof))))
@@ -152,8 +152,8 @@ class _Evidence:
                 f"it has items that {', '.join(refusers)} may have deleted and forgotten",
             )
         for each in (region, self._replication.region, *self._writers):
-            if doubt := next(self._doubts(each), ""):
-                return UNPROVEN, doubt
+            if reason := next(self._reasons(each), ""):
+                return UNPROVEN, reason
         proof = self.proofs[region]
         pulled = {(each.region, each.replica_id) for each in proof.sources if each.is_current}
         needed = {(name, each.replica_id) for name, each in self._sources.items() if name != region}
@@ -197,7 +197,7 @@ class _Evidence:
             if backlog.region == region and backlog.oldest_us
         }
 
-    def _doubts(self, region: str) -> Iterator[str]:
+    def _reasons(self, region: str) -> Iterator[str]:
         """Yield the reasons why a member may hold writes for which neither a repair nor its backlog accounts."""
         if not self.members[region].can_repair:
             yield f"{region} has yet to migrate the table"

@@ -17,11 +17,11 @@ def plan_removal(name: str, live: Live, templates: Templates, options: Options) 
     plan, record = Plan(name, None, live), live.record
     if live.table is None:
         return plan
-    doubts = templates.origin.doubts
+    slip_reasons = templates.origin.slip_reasons
     plan.notes += forgotten(templates.origin, record)
     if name not in options.deletes:
         can_go = record is not None and not record.is_retained and not options.unread
-        way = f"; --delete {name} deletes it" if can_go and not (doubts or plan.notes) else ""
+        way = f"; --delete {name} deletes it" if can_go and not (slip_reasons or plan.notes) else ""
         plan.notes.append(f"it is the stack's, but is not found in the templates, and stays{way}")
     elif record is None or record.stack not in templates.stacks:
         plan.obstacles.append("--delete takes only a table that these stacks have applied")
@@ -31,8 +31,8 @@ def plan_removal(name: str, live: Live, templates: Templates, options: Options) 
         plan.obstacles.append(
             f"it may still be defined in {options.unread[0]}, which cannot be read"
         )
-    elif doubts and name not in options.accepts_loss:
-        plan.obstacles.append(unless_meant(f"it may be missing by a slip: {doubts[0]}", name))
+    elif slip_reasons and name not in options.accepts_loss:
+        plan.obstacles.append(unless_meant(f"it may be missing by a slip: {slip_reasons[0]}", name))
     else:
         # Targets outlive their table, and would scale the next one of that name.
         plan.steps += [

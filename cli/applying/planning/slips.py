@@ -33,7 +33,8 @@ def check_slips(plan: Plan, wanted: Wanted, record: Record | None, options: Opti
     reasons += _renamed_indexes(changes, plan.live.table, wanted.described)
     if removes:
         reasons += [
-            f"the plan removes something, perhaps by a slip: {it}" for it in wanted.origin.doubts
+            f"the plan removes something, perhaps by a slip: {it}"
+            for it in wanted.origin.slip_reasons
         ]
     if record is not None and _may_be_anothers(wanted, record, changes, removes=removes):
         reasons.append(

@@ -50,22 +50,24 @@ def read_templates(
         with reading(Setting.REPLICAS):
             replicas = _cdk_replicas(others, tables)
     left_out: list[LeftOut] = []
-    doubts = [doubt for part in seed.parts for doubt in part.doubts]
-    doubts += [doubt for resource in scaled_by for doubt in _doubts(resource, left_out)]
+    slip_reasons = [reason for part in seed.parts for reason in part.slip_reasons]
+    slip_reasons += [
+        reason for resource in scaled_by for reason in _slip_reasons(resource, left_out)
+    ]
     read = []
     for name, resource in tables.items():
-        own_doubts = _doubts(resource, left_out)
+        own_reasons = _slip_reasons(resource, left_out)
         reader = TableReader(name, resource, inputs, skipped)
         regions = [region for table, region in replicas.values() if table == name]
         table = reader.read({at: it for at, it in targets.items() if at.table == name}, regions)
         is_named = resource.value["Properties"]["TableName"].get() is not None
         file = "" if is_named else str(resource.file.resolve())
-        read.append((table, file, reader.fallbacks(), (*own_doubts, *doubts)))
+        read.append((table, file, reader.fallbacks(), (*own_reasons, *slip_reasons)))
         left_out += reader.left_out
     # Only now is it known which parameters the tables use.
-    origin = _origin(inputs, stacks, doubts)
+    origin = _origin(inputs, stacks, slip_reasons)
     wanted = [
-        replace(table, origin=replace(origin, file=file, fallbacks=fallbacks, doubts=found))
+        replace(table, origin=replace(origin, file=file, fallbacks=fallbacks, slip_reasons=found))
         for table, file, fallbacks, found in read
     ]
     left_out += [
@@ -93,16 +95,16 @@ def refuse_parameter_files(seed: Seed, inputs: Inputs, paths: Sequence[Path]) ->
                 raise SeedError(step.place, problem)
 
 
-def _doubts(resource: Resource, left_out: list[LeftOut]) -> list[str]:
+def _slip_reasons(resource: Resource, left_out: list[LeftOut]) -> list[str]:
     """Return what may be a slip in a resource, and refuse what is one. All of it is added to `left_out`."""
     found = list(oddities(resource.kind, resource.value))
     if misplaced := next((each for each in found if each.is_misplaced), None):
-        raise SeedError(*misplaced.doubt.split(": ", 1))
+        raise SeedError(*misplaced.reason.split(": ", 1))
     left_out += [LeftOut(resource.name + each.path, "properties") for each in found]
-    return [each.doubt for each in found if each.doubt]
+    return [each.reason for each in found if each.reason]
 
 
-def _origin(inputs: Inputs, stacks: Collection[str], doubts: list[str]) -> Origin:
+def _origin(inputs: Inputs, stacks: Collection[str], slip_reasons: list[str]) -> Origin:
     overrides = dict(inputs.overrides)
     # A run that lacks what names the stack is another stack's, which the record shows anyway.
     ending = f"-{inputs.parameters.get('stage')}"
@@ -112,7 +114,7 @@ def _origin(inputs: Inputs, stacks: Collection[str], doubts: list[str]) -> Origi
         overrides=overrides,
         omitted=frozenset(inputs.omitted),
         defaults=frozenset(inputs.defaults),
-        doubts=tuple(doubts),
+        slip_reasons=tuple(slip_reasons),
     )
 
 

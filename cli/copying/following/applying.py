@@ -8,7 +8,7 @@ import msgspec
 
 from cli.client.endpoints import Endpoint
 from cli.client.pacing import READ_UNIT_BYTES, Pace
-from cli.client.replicator_state import Doubts, Key
+from cli.client.replicator_state import Key, SuspectKeys
 from cli.client.writing import Remedy, Writer, batches, delete_request, key_of_request, put_request
 from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
 from cli.copying.following.failures import ItemRefused
@@ -47,7 +47,7 @@ class Applier:
         keys: Sequence[str],
         lease: Lease,
         options: Options,
-        doubts: Doubts,
+        suspect_keys: SuspectKeys,
         on_write: Callable[[list[msgspec.Raw]], None] = lambda _: None,
         remedy: Callable[[msgspec.Raw], Remedy] = lambda _: Remedy.NONE,
     ) -> None:
@@ -60,7 +60,7 @@ class Applier:
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
-        self.unanswered = Unanswered(keys, target.timing, doubts)
+        self.unanswered = Unanswered(keys, target.timing, suspect_keys)
         self._writer = Writer(
             target,
             self._new,

@@ -11,7 +11,6 @@ from cli.client.definitions import Members, are_replicas, keys_of, stream_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.exports import filter_of
 from cli.client.replicator_state import (
-    Doubts,
     ExportPosition,
     HeldBack,
     Phase,
@@ -20,6 +19,7 @@ from cli.client.replicator_state import (
     Segment,
     State,
     StateTable,
+    SuspectKeys,
     identity_of,
     is_one_table,
 )
@@ -152,12 +152,12 @@ class Inspector:
         # Taken after the stream is on and before the first read, so each change is in the load or in the replay.
         moment = self._source.timing.now_s() if options.since is None else options.since
         progress = Progress(expected=table.get("ItemCount", 0))
-        segments, position, doubts = [], None, Doubts()
+        segments, position, suspect_keys = [], None, SuspectKeys()
         if options.export:
             chosen = self._exports(table)
             moment, position = chosen.moment, ExportPosition(chosen.export_ids)
             progress = Progress(expected=chosen.lines)
-            doubts = Doubts(needs_comparison=bool(self._check_unfiltered(chosen)))
+            suspect_keys = SuspectKeys(needs_comparison=bool(self._check_unfiltered(chosen)))
         elif options.since is None:
             count = segments_for(plans.scan_pace(table, options), options.parallel)
             segments = [Segment()] * count
@@ -174,7 +174,7 @@ class Inspector:
             exports=position,
             progress=msgspec.structs.replace(progress, current_at=moment - options.overlap_s),
             is_skipping=options.is_skipping,
-            doubts=doubts,
+            suspect_keys=suspect_keys,
         )
 
     def check_same(self, state: State) -> Members:

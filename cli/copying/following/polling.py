@@ -43,7 +43,7 @@ class Poll:
     confirmed_at: float = 0.0
     _run: deque[float] = field(default_factory=deque)  # when the last empty pages were asked for
 
-    def doubt(self) -> None:
+    def look_again(self) -> None:
         """Ask for a new run of empty pages, at once."""
         self.due_at = self.pause_s = 0.0
         self.empties, self.is_at_end = 0, False
@@ -58,7 +58,7 @@ class Poll:
         """Note a page with records, the last of which is `age_s` old."""
         self.empties = 0
         if count >= PAGE_RECORDS or age_s > options.intervals.ready_lag_s:
-            self.doubt()
+            self.look_again()
         else:
             # A page also ends at 1 MB, so one with few records may have more behind it.
             self.pause_s = options.intervals.poll_s if age_s <= FRESH_S else 0.0
@@ -72,7 +72,7 @@ class Poll:
         """Note an empty page. Returns the time up to which the shard is now applied, which was `current_at`."""
         intervals, behind_s = options.intervals, max(asked_at - current_at, 0.0)
         if self.is_at_end and behind_s > intervals.ready_lag_s + intervals.idle_poll_s:
-            self.doubt()  # it has not been read for a while
+            self.look_again()  # it has not been read for a while
         self._run.append(asked_at)
         if len(self._run) >= options.empty_pages:
             self.confirmed_at = self._run.popleft()

@@ -146,7 +146,7 @@ class StreamReader:
         if self._proven is None and now >= self._drain_at:
             self._proven = set()
             for poll in self._polls.values():
-                poll.doubt()
+                poll.look_again()
         self._add_polls()
         due = sorted(
             (poll.due_at, name) for name, poll in self._polls.items() if poll.due_at <= now
@@ -261,7 +261,7 @@ class StreamReader:
                 elif refusal.code != "ExpiredIteratorException" or attempt == ATTEMPTS_MAX:
                     raise
                 iterator = ""
-                self._polls[shard_id].doubt()
+                self._polls[shard_id].look_again()
         raise AssertionError("the last attempt returns or raises")
 
     def _note(self, read: _Read) -> None:

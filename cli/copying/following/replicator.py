@@ -33,13 +33,13 @@ from cli.base.progress import wait_reporter
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.replicator_state import (
-    Doubts,
     Key,
     Phase,
     Progress,
     Row,
     State,
     StateTable,
+    SuspectKeys,
     identity_of,
 )
 from cli.client.tables import await_table, describe
@@ -200,8 +200,8 @@ class Replicator:
         if row is not None and self._inspector.is_resumed(row):
             if self._watch is not None and not self._watch.begin(row):
                 self._watch = None
-            doubts = inherited(row, self._timing.now_s(), self._options.overlap_s)
-            state = replace(row.state, failure="", doubts=doubts)
+            suspect_keys = inherited(row, self._timing.now_s(), self._options.overlap_s)
+            state = replace(row.state, failure="", suspect_keys=suspect_keys)
             if state.is_skipping:  # its keys were not written, and would make each store dearer
                 state = replace(state, is_skipping=False, last_keys=[])
             self._lease.take(states, row, state, is_resumed=True)
@@ -259,7 +259,7 @@ class Replicator:
             list(keys_of(table)),
             self._lease,
             self._options,
-            self._current.doubts or Doubts(),
+            self._current.suspect_keys or SuspectKeys(),
             self._watch.note if self._watch else lambda _: None,
             indexes.remedy,
         )
@@ -440,7 +440,11 @@ class Replicator:
         if self._indexes is not None:
             state = replace(state, held_indexes=self._indexes.held)
         # Read after the positions, so that no write before them is missing.
-        return replace(state, doubts=self._applier.unanswered.doubts()) if self._applier else state
+        return (
+            replace(state, suspect_keys=self._applier.unanswered.suspect_keys())
+            if self._applier
+            else state
+        )
 
     def _renew(self) -> None:
         """Store the state, which renews the lease, and read the row for requests."""

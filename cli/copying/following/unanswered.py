@@ -24,7 +24,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cli.client.endpoints import Timing
-from cli.client.replicator_state import Doubts, Phase, Row
+from cli.client.replicator_state import Phase, Row, SuspectKeys
 from cli.client.writing import key_of_request
 
 ARRIVAL_S_MAX: Final = 900.0
@@ -35,18 +35,18 @@ STORED_BYTES_MAX: Final = 50_000
 """The keys are stored up to this size, because they share the state's item with the positions."""
 
 
-def inherited(row: Row, now_s: float, skew_s: float) -> Doubts:
-    """Return the doubts of a replicator that takes over. Its clock may be `skew_s` ahead of the last one's."""
+def inherited(row: Row, now_s: float, skew_s: float) -> SuspectKeys:
+    """Return the suspect keys that a new replicator takes over. Its clock may lead the last one's by `skew_s`."""
     state = row.state
     has_crashed = bool(row.holder) and not state.is_skipping
-    doubts = state.doubts or Doubts(needs_comparison=has_crashed)
-    if doubts.has_more_keys:
-        doubts = replace(doubts, has_more_keys=False, needs_comparison=True)
+    suspect_keys = state.suspect_keys or SuspectKeys(needs_comparison=has_crashed)
+    if suspect_keys.has_more_keys:
+        suspect_keys = replace(suspect_keys, has_more_keys=False, needs_comparison=True)
     if not has_crashed:
-        return doubts
+        return suspect_keys
     return replace(
-        doubts,
-        crashed_in=doubts.crashed_in or state.progress.phase,
+        suspect_keys,
+        crashed_in=suspect_keys.crashed_in or state.progress.phase,
         crashed_until=min(now_s, row.stored_at + row.lease_s + skew_s) + ARRIVAL_S_MAX,
     )
 
@@ -58,14 +58,14 @@ class Unanswered:
         needs_comparison: Whether keys were left out, or their items could not be copied.
     """
 
-    def __init__(self, key_names: Sequence[str], timing: Timing, doubts: Doubts) -> None:
-        self.needs_comparison = doubts.needs_comparison
+    def __init__(self, key_names: Sequence[str], timing: Timing, suspect_keys: SuspectKeys) -> None:
+        self.needs_comparison = suspect_keys.needs_comparison
         self._key_names = key_names
         self._timing = timing
-        self._crashed_in, self._crashed_until = doubts.crashed_in, doubts.crashed_until
+        self._crashed_in, self._crashed_until = suspect_keys.crashed_in, suspect_keys.crashed_until
         self._lock = threading.Lock()
         self._failed_at: dict[str, float] = {}  # the oldest first
-        self.add_keys(doubts.keys)
+        self.add_keys(suspect_keys.keys)
 
     @property
     def crashed_in(self) -> Phase | None:
@@ -113,7 +113,7 @@ class Unanswered:
                 if self._failed_at.get(key) == failed_at:
                     del self._failed_at[key]
 
-    def doubts(self) -> Doubts:
+    def suspect_keys(self) -> SuspectKeys:
         """Return what is to be stored. It covers the positions that were read before this call."""
         with self._lock:
             keys, size, crashed_in = [], 0, self.crashed_in
@@ -122,7 +122,7 @@ class Unanswered:
                 if size > STORED_BYTES_MAX:
                     break
                 keys.append(key)
-            return Doubts(
+            return SuspectKeys(
                 keys=keys,
                 has_more_keys=len(keys) < len(self._failed_at),
                 crashed_in=crashed_in,

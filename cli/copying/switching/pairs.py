@@ -10,7 +10,7 @@ from typing import Final
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
-from cli.client.replicator_state import Doubts, Phase, Progress, Row, StateTable, identity_of
+from cli.client.replicator_state import Phase, Progress, Row, StateTable, SuspectKeys, identity_of
 from cli.client.tables import describe
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.options import Options
@@ -156,8 +156,13 @@ class Pair:
     @property
     def has_unanswered_writes(self) -> bool:
         """Whether a write of a replicator may still arrive at the new side. See `following/unanswered.py`."""
-        doubts = self.row.state.doubts or Doubts()
-        return bool(doubts.keys or doubts.has_more_keys or doubts.crashed_in or self.row.suspects)
+        suspect_keys = self.row.state.suspect_keys or SuspectKeys()
+        return bool(
+            suspect_keys.keys
+            or suspect_keys.has_more_keys
+            or suspect_keys.crashed_in
+            or self.row.suspects
+        )
 
     def check_answered(self) -> None:
         """Refuse the switch if there is such a write."""

@@ -47,7 +47,7 @@ from cli.copying.switching.pause import Pause, await_all, for_all, sleep
 READY_S: Final = 600.0
 """How long the replicators get to become ready. The writers are still running, so nobody waits but the operator."""
 UNANSWERED_S: Final = 2 * ARRIVAL_S_MAX + READY_S
-"""How long unanswered writes are waited out. A crash in a load leaves keys in doubt for two periods."""
+"""How long unanswered writes are waited out. A crash in a load leaves suspect keys for two periods."""
 UNANSWERED_LOOK_S: Final = 1.0
 QUICK_DRAIN_S: Final = 5.0
 """A drain that takes longer is timed once more."""

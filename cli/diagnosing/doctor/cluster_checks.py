@@ -118,14 +118,14 @@ def check_clocks(examination: Examination, limits: Thresholds) -> Iterator[Verdi
     limit_s, widest_s = limits.clock_offset_max_ms / 1000, 0.0
     for name, clock in read:
         ahead_s = clock.ahead_s - median.ahead_s
-        doubt_s = 0.0 if clock is median else (clock.round_trip_s + median.round_trip_s) / 2
-        widest_s = max(widest_s, abs(ahead_s) + doubt_s)
-        if abs(ahead_s) - doubt_s > limit_s:
+        uncertainty_s = 0.0 if clock is median else (clock.round_trip_s + median.round_trip_s) / 2
+        widest_s = max(widest_s, abs(ahead_s) + uncertainty_s)
+        if abs(ahead_s) - uncertainty_s > limit_s:
             side = "ahead of" if ahead_s > 0 else "behind"
             yield Finding(
                 name, f"its clock is {duration(abs(ahead_s))} {side} the others", SYNCHRONISE
             )
-        elif abs(ahead_s) + doubt_s > limit_s:
+        elif abs(ahead_s) + uncertainty_s > limit_s:
             yield Unchecked(
                 name, "it answers too slowly to tell whether its clock is within the limit"
             )

@@ -17,9 +17,9 @@ A router that may have missed a write empties its whole cache. That happens when
 - that row is removed, because its router has stopped or fallen silent, perhaps with writes unpublished;
 - its own copy of the catalog is loaded anew, or it is in step again.
 
-Each version of a row also has all its router's `doubts`, and every router respects those of all. A router doubts
-all items while another is silent, and for `DOUBT_S` after a row is removed whose router has not said that it
-stopped.
+Each version of a row also has all its router's `suspect_keys`, and every router respects those of all. A router
+suspects all items while another is silent, and for `SUSPECT_S` after a row is removed whose router has not said
+that it stopped.
 
 So a cached item outlives a write through another router by about `PUBLISH_S`, and by about a lease if that router
 dies or is cut off.
@@ -29,11 +29,11 @@ Invariants:
 1. Every key given to `publish` gets into a version of the row, or that version says that any item was written.
 2. At most `UNPUBLISHED_MAX` keys wait for that.
 3. A router is in step only after a renewal since it was last absent.
-4. A router takes writes only while the others hear of them, or doubt all items.
-5. An entry that was stored during a doubt is dropped at the doubt's end.
+4. A router takes writes only while the others hear of them, or suspect all items.
+5. An entry that was stored while its key was suspect is dropped when that ends.
 
 Change feeds would also cover writes beside DAX, but every table would have to record them, and tests could not see
-DAX's staleness. Refusing all writes without the lease would be simpler than doubts, but each election in the
+DAX's staleness. Refusing all writes without the lease would be simpler than suspect keys, but each election in the
 catalog could then stop them.
 """
 
@@ -48,7 +48,7 @@ from typing import Final
 from catalog.dax.rows import CONFIGURATION, DaxConfiguration, DaxNodeRow
 from datamodel.errors import DynamoDBError
 from router.transports.dax.cache import Cache
-from router.transports.dax.doubts import DOUBTED_TTL_S, Doubts
+from router.transports.dax.suspect_keys import SUSPECT_TTL_S, SuspectKeys
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
@@ -85,7 +85,7 @@ UNHEARD_WRITES_S: Final = 60.0
 """How long after its last renewal a router takes writes. Later ones are refused until it reaches the catalog.
 
 It cannot tell whether the catalog is away for all, or whether another router serves its cache, perhaps a new one.
-That router doubts all items for `DOUBT_S`, which must be well above this.
+That router suspects all items for `SUSPECT_S`, which must be well above this.
 """
 IDLE_WAIT_S: Final = 3600.0
 """The timeout of one wait for a DAX cluster to be created.
@@ -119,10 +119,10 @@ class Peers:
         self.has_acknowledged_all = not _is_needed(catalog.view)
         self._catalog, self._cache, self._now = catalog, cache, now
         self._renewed_at = -inf
-        self._own_doubts = Doubts()
-        # The doubts of all routers.
-        self._in_doubt: set[bytes] = set()
-        self._doubts_all = False
+        self._own_suspects = SuspectKeys()
+        # The suspect keys of all routers.
+        self._suspects: set[bytes] = set()
+        self._suspects_all = False
         # When each other router's row last changed, and when the first of them will count as silent.
         self._heard_at: dict[str, float] = {}
         self._silence_at = inf
@@ -146,27 +146,27 @@ class Peers:
 
     def item_ttl_s(self, key: bytes) -> float:
         """Return the greatest age at which an item's entry can be trusted."""
-        if key in self._in_doubt:
+        if key in self._suspects:
             return 0
-        return DOUBTED_TTL_S if self._doubts_all or self._now() > self._silence_at else inf
+        return SUSPECT_TTL_S if self._suspects_all or self._now() > self._silence_at else inf
 
-    def doubt(self, keys: Iterable[bytes]) -> None:
+    def suspect(self, keys: Iterable[bytes]) -> None:
         """Have no router serve these items from its cache while a write without an answer may take effect."""
         self.has_acknowledged_all = False
-        self._own_doubts.add(keys, self._now())
+        self._own_suspects.add(keys, self._now())
         self._review()
         self._wakeup.set()
 
     def _review(self) -> None:
-        """Gather the doubts of all routers, and drop what was cached under those that have ended."""
-        own, others, now = self._own_doubts, self.others(), self._now()
+        """Gather the suspect keys of all routers, and drop what was cached under those that are cleared."""
+        own, others, now = self._own_suspects, self.others(), self._now()
         own.expire(now)
-        in_doubt = set(own.keys).union(*(row.in_doubt for row in others))
-        doubts_all = own.has_all or any(row.doubts_all for row in others)
-        self._cache.invalidate(self._in_doubt - in_doubt)
-        if self._doubts_all and not doubts_all:
+        suspects = set(own.keys).union(*(row.in_doubt for row in others))
+        suspects_all = own.has_all or any(row.doubts_all for row in others)
+        self._cache.invalidate(self._suspects - suspects)
+        if self._suspects_all and not suspects_all:
             self._cache.clear()
-        self._in_doubt, self._doubts_all = in_doubt, doubts_all
+        self._suspects, self._suspects_all = suspects, suspects_all
         self._heard_at = {row.id: self._heard_at.get(row.id, now) for row in others}
         self._silence_at = min(self._heard_at.values(), default=inf) + LEASE_S
 
@@ -188,7 +188,7 @@ class Peers:
         self._cache.clear()  # a router may have come and gone unseen
         self.has_acknowledged_all &= not _is_needed(self._catalog.view)
         if self._heard_at.keys() - {row.id for row in self.others()}:
-            self._own_doubts.add_all(self._now())
+            self._own_suspects.add_all(self._now())
         self._review()
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
@@ -199,7 +199,7 @@ class Peers:
                 has_heard, self._heard_at[row.id] = True, self._now()
                 self.has_acknowledged_all = False
                 if change.new is None and not row.has_stopped:
-                    self._own_doubts.add_all(self._now())
+                    self._own_suspects.add_all(self._now())
                 if (
                     row.written is None
                     or row.version != (change.old.version if change.old else 0) + 1
@@ -227,7 +227,7 @@ class Peers:
                         await self._wakeup.wait()
             if not _is_needed(self._catalog.view):
                 self.has_tried.clear()
-                self._own_doubts = Doubts()  # they were about the caches of deleted clusters
+                self._own_suspects = SuspectKeys()  # they were about the caches of deleted clusters
                 await self.leave()
 
     async def renew(self) -> None:
@@ -249,8 +249,8 @@ class Peers:
         self.row = replace(
             self.row,
             written=written,
-            in_doubt=tuple(self._own_doubts.keys),
-            doubts_all=self._own_doubts.has_all,
+            in_doubt=tuple(self._own_suspects.keys),
+            doubts_all=self._own_suspects.has_all,
             version=(stored or self.row).version + 1,
         )
         await catalog.write([update(self.row) if stored else insert(self.row)], RENEW_S)
@@ -263,13 +263,14 @@ class Peers:
     async def leave(self) -> None:
         """Remove this router's row, so that clients and other routers need not wait for its lease to end.
 
-        A router with doubts leaves its row behind. Whoever removes it, perhaps its own successor, takes them over.
+        A router with suspect keys leaves its row behind. Whoever removes it, perhaps its own successor, takes them
+        over.
         """
         self._lease.give_up()
         self._renewed_at = -inf
         self._review()
         row = self._catalog.view.rows(DaxNodeRow).get(self.row.id)
-        if row is not None and not (self._own_doubts.keys or self._own_doubts.has_all):
+        if row is not None and not (self._own_suspects.keys or self._own_suspects.has_all):
             row = replace(row, has_stopped=True, version=row.version + 1)
             with suppress(*_FAILURES):
                 await self._catalog.write([update(row)], RENEW_S)

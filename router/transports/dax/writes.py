@@ -64,7 +64,7 @@ async def _written(
             node.cache.invalidate(keys, flight)
             node.peers.publish(keys)
             if is_in_doubt:
-                node.peers.doubt(keys)
+                node.peers.suspect(keys)
         yield answer, flight
 
 
@@ -174,7 +174,7 @@ async def batch_write_item(
                 del items[cache_key := _key_of(call, tables[name], action)]
                 left.setdefault(name, []).extend(sent[cache_key])
         if answer.get("QuorateOutcomeUnknown"):
-            call.node.peers.doubt(sent.keys() - items.keys())
+            call.node.peers.suspect(sent.keys() - items.keys())
         for cache_key, (table, item) in items.items():
             await _cache(call, flight, table, cache_key, item)
     capacities = list(map(answers.capacity, answer.get("ConsumedCapacity", ())))

@@ -4,7 +4,7 @@ A version from elsewhere is applied if it is newer than the item's. The result d
 how often. An expiry is applied in the same way, with the version just above the one that expired.
 
 An item from before the horizon, under a key that has none here, may be one whose deletion is forgotten. It is
-refused, whoever sends it (`repair_state.doubted_upto_us`). No version is dropped in silence.
+refused, whoever sends it (`repair_state.suspect_upto_us`). No version is dropped in silence.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -17,7 +17,7 @@ from proto.wire.region_messages import TOO_OLD, Version
 from storagenode.engines.engine import TOMBSTONES, View
 from storagenode.feed.feed_state import FeedChange, FeedState, merged
 from storagenode.feed.recording import Recorder
-from storagenode.feed.repair_state import doubted_upto_us
+from storagenode.feed.repair_state import suspect_upto_us
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
@@ -137,7 +137,7 @@ class LeaderVersions(EntryPart):
             return NO_REPLICAS, 0
         actions, versions, rests_on = [], [], 0
         reasons = []
-        doubted_us = _doubted_upto_us(self._owner.feed, request)
+        suspect_us = _suspect_upto_us(self._owner.feed, request)
         for action, version in zip(request.actions, request.versions or (), strict=True):
             # Every replica would fail on an entry that does not fit into a record's header.
             assert version[0] >= 0 and 0 <= version[1] < 1 << 16, version  # noqa: PT018
@@ -148,7 +148,7 @@ class LeaderVersions(EntryPart):
             elif action.key in locked:
                 reasons.append(CONFLICT)
             # An older deletion of the key proves nothing: it can have come again after a later one was forgotten.
-            elif version[0] <= doubted_us and action.kind != DELETE and read(action.key) is None:
+            elif version[0] <= suspect_us and action.kind != DELETE and read(action.key) is None:
                 # Probe: another region's item is refused for its age.
                 reasons.append(_TOO_OLD)
             else:
@@ -247,12 +247,12 @@ def horizon_of(feed: FeedState) -> int:
     return 0 if rule is None else rule.horizon_us
 
 
-def _doubted_upto_us(feed: FeedState, request: Write) -> int:
+def _suspect_upto_us(feed: FeedState, request: Write) -> int:
     rule = feed.repair_rule
     if rule is None or (isinstance(request, PulledWrite) and request.is_admitted):
         return 0
     is_pulled = isinstance(request, PulledWrite)
-    return doubted_upto_us(feed.repairs, rule, feed.forgotten_us or 0, is_pulled=is_pulled)
+    return suspect_upto_us(feed.repairs, rule, feed.forgotten_us or 0, is_pulled=is_pulled)
 
 
 def region_of(feed: FeedState) -> int:

@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager
 import pytest
 
 from datamodel.errors import InternalServerError, ServiceUnavailableError, error_body
-from router.transports.dax import doubts, reads, writes
+from router.transports.dax import reads, suspect_keys, writes
 from router.transports.dax.call import DaxCall, Refused
 from router.transports.dax.context import Client, DaxContext
-from router.transports.dax.doubts import DOUBT_S, DOUBTED_TTL_S
 from router.transports.dax.node import Node
 from router.transports.dax.peers import RENEW_S, UNHEARD_WRITES_S
+from router.transports.dax.suspect_keys import SUSPECT_S, SUSPECT_TTL_S
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.membership import LEASE_S
 from services.dax.wire.cbor import decode_all, encode
@@ -192,7 +192,7 @@ async def test_a_write_that_takes_effect_after_a_strong_read_is_seen_everywhere(
         assert [await each.get() for each in site.routers] == ["old"] * 3
         await writer.deliver()
         assert [await each.get() for each in site.routers] == ["new"] * 3
-        assert await site.is_cached(writer, "b", after_s=2 * DOUBTED_TTL_S)
+        assert await site.is_cached(writer, "b", after_s=2 * SUSPECT_TTL_S)
 
 
 @pytest.mark.parametrize("event", ["", "no answer", "another router", "restart"])
@@ -221,10 +221,10 @@ async def test_a_miss_reads_strongly_once_a_lagging_replica_could_hide_a_write(e
 
 
 @on_loop
-async def test_a_doubt_ends_and_takes_what_was_read_meanwhile_with_it():
+async def test_a_suspicion_ends_and_takes_what_was_read_meanwhile_with_it():
     async with site_with(1) as (site, router):
         await fail_to_put(router)
-        await site.wait(DOUBT_S - 1)
+        await site.wait(SUSPECT_S - 1)
         assert not await site.is_cached(router)
         await router.deliver()
         await site.wait(1)
@@ -236,7 +236,7 @@ async def test_a_doubt_ends_and_takes_what_was_read_meanwhile_with_it():
     "code", ["ConditionalCheckFailedException", "TransactionCanceledException"]
 )
 @on_loop
-async def test_a_failed_condition_drops_the_item_and_leaves_no_doubt(code):
+async def test_a_failed_condition_drops_the_item_and_leaves_no_suspect_key(code):
     async with site_with(1) as (site, router):
         assert await site.is_cached(router)
         await fail_to_put(router, refusal(code))
@@ -245,7 +245,7 @@ async def test_a_failed_condition_drops_the_item_and_leaves_no_doubt(code):
 
 
 @on_loop
-async def test_a_throttled_item_of_a_batch_leaves_no_doubt():
+async def test_a_throttled_item_of_a_batch_leaves_no_suspect_key():
     async with site_with(1) as (site, router):
         router.next_answer = unprocessed()
         await router.put_in_batch("new")
@@ -254,32 +254,32 @@ async def test_a_throttled_item_of_a_batch_leaves_no_doubt():
 
 @on_loop
 async def test_with_too_many_writes_in_doubt_all_items_are_short_lived(monkeypatch):
-    monkeypatch.setattr(doubts, "KEYS_MAX", 1)
+    monkeypatch.setattr(suspect_keys, "KEYS_MAX", 1)
     async with site_with(2) as (site, writer, other):
         await fail_to_put(writer, key="c")
-        assert await site.is_cached(other, "b", after_s=DOUBTED_TTL_S)
+        assert await site.is_cached(other, "b", after_s=SUSPECT_TTL_S)
         await fail_to_put(writer)
         await site.wait(0)
         assert await other.get() == "old"
         await writer.deliver()
-        await site.wait(DOUBTED_TTL_S - 1)
+        await site.wait(SUSPECT_TTL_S - 1)
         assert await other.get() == "old", "the cache still shields the table"
         await site.wait(1)
         assert await other.get() == "new"
 
 
-@pytest.mark.parametrize("has_doubts", [False, True])
+@pytest.mark.parametrize("has_suspect_keys", [False, True])
 @on_loop
-async def test_a_router_that_stops_passes_its_doubts_to_its_successor(has_doubts):
+async def test_a_router_that_stops_passes_its_suspect_keys_to_its_successor(has_suspect_keys):
     async with site_with(2) as (site, first, _):
-        if has_doubts:
+        if has_suspect_keys:
             await fail_to_put(first)
         await site.routers.pop(0).node.peers.leave()
         successor = await site.join()
         await site.wait(3 * LEASE_S)
         assert len(successor.node.peers.others()) == 1
         for router in site.routers:
-            assert await site.is_cached(router, after_s=DOUBTED_TTL_S) != has_doubts
+            assert await site.is_cached(router, after_s=SUSPECT_TTL_S) != has_suspect_keys
 
 
 @pytest.mark.parametrize("is_alone", [False, True], ids=["among others", "before another starts"])
@@ -297,9 +297,9 @@ async def test_a_router_that_is_cut_off_writes_only_while_the_others_expect_it(i
             assert await reader.get() == value
         with pytest.raises(ServiceUnavailableError, match="cannot reach the catalog"):
             await writer.put("refused")
-        await site.wait(DOUBT_S)
+        await site.wait(SUSPECT_S)
         assert await reader.get() == value
-        assert await site.is_cached(reader, after_s=DOUBTED_TTL_S)
+        assert await site.is_cached(reader, after_s=SUSPECT_TTL_S)
         writer.is_cut_off = False
         await site.wait(0)
         await writer.put("healed")

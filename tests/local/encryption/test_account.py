@@ -156,8 +156,8 @@ async def test_a_key_is_kept_for_another_region_until_that_has_rotated_too(tmp_p
             return None
 
         with mutated([(region_service, "region_keys", of_an_earlier_release)]):
-            doubts = (await cluster.account())[OLD]["doubts"]
-        assert doubts == [f"the region {THERE} does not say which keys it needs"]
+            reasons = (await cluster.account())[OLD]["doubts"]
+        assert reasons == [f"the region {THERE} does not say which keys it needs"]
 
 
 @on_loop
@@ -168,17 +168,17 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
         await cluster.rotate_to(NEW_KEY)
         catalog = cluster.admin.catalog
 
-        async def doubt(*flags):
+        async def reason(*flags):
             keys = json.loads(await cluster.said("encryption", "--json", *flags))["keys"]
             (old,) = [each for each in keys if each["id"] == OLD]
             assert not old["can_be_removed"]
             return old["doubts"][0]
 
-        assert "a longer --timeout" in await doubt("--timeout", "0.000001")
+        assert "a longer --timeout" in await reason("--timeout", "0.000001")
         with mutated([(cluster.admin.encryption.accountant, "_survey", None)]):
-            assert "this admin has no --backup-store" in await doubt()
+            assert "this admin has no --backup-store" in await reason()
         (tmp_path / "store").rename(tmp_path / "away")
-        assert "is not the cluster's backup store" in await doubt()
+        assert "is not the cluster's backup store" in await reason()
         (tmp_path / "away").rename(tmp_path / "store")
         for row, text in (
             (
@@ -188,7 +188,7 @@ async def test_nothing_is_released_without_the_store_or_beside_unfinished_work(t
             (RestoreOrderRow("id", "weekly", 0, "", ()), "restores are under way: weekly"),
         ):
             await catalog.write([insert(row)])
-            assert await doubt() == text
+            assert await reason() == text
             await catalog.write([remove(row)])
         assert await cluster.removable() == {OLD}
 

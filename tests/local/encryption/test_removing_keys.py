@@ -50,7 +50,7 @@ async def test_a_key_goes_only_when_the_cluster_proves_that_nothing_needs_it(tmp
 
 
 @on_loop
-async def test_a_doubt_needs_the_flag_and_another_cluster_proves_nothing(tmp_path, capsys):
+async def test_an_unproven_key_needs_the_flag_and_another_cluster_proves_nothing(tmp_path, capsys):
     async with keyed(tmp_path, OLD_KEY) as cluster:
         await cluster.table("orders")
         await cluster.settle()

@@ -210,16 +210,16 @@ def test_a_stored_note_of_exports_is_read_and_a_newer_one_is_refused(sides, tmp_
         assert text in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("doubt", ["is not finished", "has a filter"])
-def test_an_export_that_may_lack_changes_shows_in_the_exit_code(sides, tmp_path, capsys, doubt):
+@pytest.mark.parametrize("reason", ["is not finished", "has a filter"])
+def test_an_export_that_may_lack_changes_shows_in_the_exit_code(sides, tmp_path, capsys, reason):
     write_export(tmp_path, (1, 2), [change(1, "first")])
     summary = write_export(tmp_path, (2, 3), [change(1, "second")]) / "manifest-summary.json"
     summary.with_suffix(".md5").unlink()
     summary.write_text(json.dumps(json.loads(summary.read_text()) | {"hasFilter": True}))
-    if doubt == "is not finished":
+    if reason == "is not finished":
         summary.unlink()
     assert apply(sides.new, tmp_path, "--unfiltered") == 4
-    assert doubt in capsys.readouterr().err
+    assert reason in capsys.readouterr().err
 
 
 def test_unfiltered_does_not_overrule_a_manifest_that_tells_of_a_filter(sides, tmp_path):

@@ -96,8 +96,8 @@ def test_no_key_is_called_removable_while_a_node_is_down(tmp_path):
         node = cluster.nodes[0]
         node.end(machine=False)
         world.run(world.now + 10.0)
-        doubts = keys.account()[MASTER.key_id].doubts
-        assert doubts == [f"the storage node {node.name} does not answer"]
+        reasons = keys.account()[MASTER.key_id].doubts
+        assert reasons == [f"the storage node {node.name} does not answer"]
         node.start()
         world.run(world.now + 10.0)
         assert keys.released()
@@ -116,8 +116,8 @@ def test_a_disk_whose_catalog_still_has_the_old_keyring_keeps_the_old_key(tmp_pa
                 cluster.network.block(node, other, 1000.0)
         keys.begin_rotation(THIRD)
         keys.await_end()
-        doubts = keys.account()[SECOND.key_id].doubts
-        assert doubts == [f"the storage node {node.name} has an older state of the catalog"]
+        reasons = keys.account()[SECOND.key_id].doubts
+        assert reasons == [f"the storage node {node.name} has an older state of the catalog"]
         cluster.network.heal()
         world.run(world.now + 30.0)
         assert keys.released() == [f"master key {SECOND.key_id} can be removed"]

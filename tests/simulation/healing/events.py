@@ -249,7 +249,7 @@ class Scrub(Event):
                     replica.status.is_leading
                     and replica.start <= self._key[len(DATA) :] < replica.end
                 ):
-                    scrub = partial(node.product._repair.scrubber.why_in_doubt, group)
+                    scrub = partial(node.product._repair.scrubber.why_suspect, group)
                     self._scrubs = node, node.life, spawn(node, scrub)
         return "the wrong record is still there"
 

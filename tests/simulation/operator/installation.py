@@ -142,7 +142,7 @@ class Installation:
         if not replies:
             if self.router.life == life:
                 self.world.violate("no-reply", operation)
-            # A router starts again if it doubts the cluster's history. The client loses its connection.
+            # A router starts again if it suspects the cluster's history. The client loses its connection.
             replies.append((500, b"{}"))
         ((status, answer),) = replies
         return status, answer.decode() if service == "IAM" else json.loads(answer or "{}")

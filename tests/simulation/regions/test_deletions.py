@@ -32,7 +32,7 @@ def answer_to(scene, operation, **members):
     return answers[0]
 
 
-def test_a_deletion_stays_for_its_retention_and_while_the_clock_is_doubted():
+def test_a_deletion_stays_for_its_retention_and_while_the_clock_is_suspect():
     def script(scene):
         scene.delete(scene.a, "forgotten")
         scene.agree()

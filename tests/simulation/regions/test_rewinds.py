@@ -111,7 +111,7 @@ def test_a_region_that_was_away_keeps_late_writes_and_names_what_it_cannot_know(
 def without(part):
     patch = {
         "stamps": (archiver, "origin_of", lambda *_: None),
-        "doubts": (Overlay, "add_doubts", lambda *_: None),
+        "suspects": (Overlay, "add_suspects", lambda *_: None),
         "equal versions": (
             versions,
             "record_unchanged",
@@ -122,7 +122,7 @@ def without(part):
         yield
 
 
-@pytest.mark.parametrize("part", ["stamps", "doubts", "equal versions"])
+@pytest.mark.parametrize("part", ["stamps", "suspects", "equal versions"])
 def test_that_needs(part):
     with without(part), pytest.raises(AssertionError, match=r"^Result"):
         play(away_at_the_time)

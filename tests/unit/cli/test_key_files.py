@@ -61,7 +61,7 @@ def test_a_result_that_is_empty_cut_off_or_no_column_of_keys_is_refused(tmp_path
 
 
 @pytest.mark.parametrize(("kind", "value"), [("N", "1234"), ("B", "1234"), ("S", "\t1234 ")])
-def test_blanks_around_a_key_are_in_doubt_only_in_a_string(tmp_path, kind, value):
+def test_blanks_around_a_key_are_suspect_only_in_a_string(tmp_path, kind, value):
     assert parse_key_value("\t1234 ", "pk", kind) == {kind: value}
     (file := tmp_path / "keys").write_text("\t1234 \n \n")
     if kind == "S":

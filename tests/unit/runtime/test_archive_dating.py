@@ -46,7 +46,7 @@ def change(value, time_us, stamp_us=None, *, after=None, item=1):
 
 
 def found(*segments, present=BUSY, until_us=NOW, by_arrival=False):
-    """Return the old value, the new one and the doubt of each written item. Item 1 has the value 1 at first."""
+    """Return each written item's old value, new value and reason for suspicion. Item 1 has the value 1 at first."""
     store, base = MemoryStore(), BaseName(10, GROUP, 0)
     part = base.parts_prefix(FOLDER) + "0"
     store.content[part] = encode_document(Part([(key(1), body(1), 3)]))
@@ -77,9 +77,9 @@ def test_a_late_write_is_no_change_but_an_export_still_dates_it_by_arrival():
 
 
 @pytest.mark.parametrize("late", [2, None])
-@pytest.mark.parametrize(("stamp_us", "doubt"), [(None, ""), (290, "b")])
-def test_a_late_version_is_the_old_item_once_a_watermark_reaches_the_time(late, stamp_us, doubt):
-    for complete_us, unproven in ((TIME, None), (TIME - 1, doubt)):
+@pytest.mark.parametrize(("stamp_us", "reason"), [(None, ""), (290, "b")])
+def test_a_late_version_is_the_old_item_once_a_watermark_reaches_the_time(late, stamp_us, reason):
+    for complete_us, unproven in ((TIME, None), (TIME - 1, reason)):
         spoiled = change(3, 300, stamp_us, after=Watermark(complete_us, complete_us))
         assert found(change(late, 200, 90), spoiled) == [(late, 3, unproven)]
 
@@ -104,7 +104,7 @@ def test_an_earlier_watermark_is_enough_if_no_other_region_wrote_since(written_u
     assert found(own, change(3, 300, after=Watermark(TIME - 1, written_us))) == [(1, 3, "")]
 
 
-def test_an_item_that_is_absent_at_both_ends_is_named_only_in_doubt():
+def test_an_item_that_is_absent_at_both_ends_is_named_only_if_suspect():
     assert found(change(None, 200, 150, item=2)) == [(None, None, "b")]
     assert found(change(None, 200, 150, item=2, after=Watermark(TIME, TIME))) == []
 
@@ -115,7 +115,7 @@ def test_the_period_ends_by_stamps():
     assert found(late, until_us=299) == []
 
 
-def test_a_table_that_has_left_its_regions_doubts_only_what_came_from_them():
+def test_a_table_that_has_left_its_regions_suspects_only_what_came_from_them():
     changes = change(2, 200), change(2, 210, 150, item=2), change(2, 220, 50, item=3)
     assert found(*changes, present=None) == [(1, 2, None), (None, 2, "b")]
 

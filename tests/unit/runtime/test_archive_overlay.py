@@ -6,7 +6,7 @@ import tempfile
 import pytest
 
 from runtime.archive import overlay, sorted_runs
-from runtime.archive.dating import Doubt
+from runtime.archive.dating import SuspectKey
 from runtime.archive.overlay import Overlay
 
 SINCE, NEEDED = 1_000, 50
@@ -51,10 +51,12 @@ def test_each_changed_item_comes_once_with_both_ends(monkeypatch, files, run_byt
     monkeypatch.setattr(overlay, "HASHES_MAX", hashes_max)
     rng, changed = random.Random(1), Overlay(SINCE)
     earlier, period = changes(rng, range(1, 90), 70), changes(rng, range(1_001, 1_150), 60)
-    doubts = [Doubt(c[0], rng.randrange(100), rng.choice(["", "a", "b"])) for c in period[::2]]
+    suspects = [
+        SuspectKey(c[0], rng.randrange(100), rng.choice(["", "a", "b"])) for c in period[::2]
+    ]
     changed.add(earlier + period)
-    changed.add_doubts(doubts)
-    changed.drop_doubts(NEEDED)
+    changed.add_suspects(suspects)
+    changed.drop_suspects(NEEDED)
     changed.add_earlier(earlier)
     assert len(files) == (run_bytes < 1 << 20)
     rows = rows_of(changed)
@@ -63,7 +65,7 @@ def test_each_changed_item_comes_once_with_both_ends(monkeypatch, files, run_byt
         olds, news = ([c for c in some if c[0] == row.key] for some in (earlier, period))
         assert (row.key, row.new, row.time_us) == news[-1]
         assert (row.has_old, row.old) == (bool(olds), olds[-1][1] if olds else None)
-        own = [each for each in doubts if each.key == row.key]
+        own = [each for each in suspects if each.key == row.key]
         lowest = min((each.complete_us for each in own), default=NEEDED)
         assert row.complete_us == (lowest if lowest < NEEDED else None)
         assert row.region == next((each.region for each in own if each.region), "")

@@ -53,7 +53,7 @@ class Machine:
 
 @given(st.lists(st.tuples(st.integers(), st.integers(0), st.booleans()), min_size=1, max_size=7))
 def test_the_bounds_hold_the_true_median_whatever_the_unread_clocks_show(clocks):
-    read = [Interval(at - doubt, at + doubt) for at, doubt, is_read in clocks if is_read]
+    read = [Interval(at - error, at + error) for at, error, is_read in clocks if is_read]
     low, high = median(read, len(clocks))
     assert low <= sorted(at for at, _, _ in clocks)[len(clocks) // 2] <= high
 

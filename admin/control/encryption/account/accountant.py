@@ -50,7 +50,7 @@ CATCH_UP_PAUSES_S: Final = (0.0, 0.05, 0.2, 0.5, 1.0)
 """The pauses before each look at a replica of the catalog. A follower learns of a commit a heartbeat late."""
 
 _Finding: TypeAlias = Need | str
-"""Something that needs a key, or a message that says what could not be found out (a doubt)."""
+"""Something that needs a key, or a message that says what could not be found out."""
 
 
 class Accountant:
@@ -74,7 +74,7 @@ class Accountant:
     async def account(self, wait_s: float) -> tuple[list[KeyAccount], list[str]]:
         """Return the account of every key, and messages about what else is wrong with the store.
 
-        Whatever fails, or takes longer than `wait_s`, becomes a doubt in the account.
+        Whatever fails, or takes longer than `wait_s`, becomes a reason to keep the keys.
         """
         context = self._context
         findings = await self._catch_up()
@@ -165,7 +165,7 @@ class Accountant:
         )
 
     async def _ask_disk(self, node: NodeRow, committed: int, *, is_silent: bool) -> list[_Finding]:
-        """Return one disk's needs and the doubts about it. `committed` is the catalog's commit index."""
+        """Return one disk's needs and what is unknown about it. `committed` is the catalog's commit index."""
         report = None if is_silent else await self._report(node)
         if report is None:
             last = encryption_row(self._view).disks.get(node.node_id)

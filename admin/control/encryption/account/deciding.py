@@ -1,7 +1,7 @@
 """Decides what needs each key, and whether it can be removed. Pure.
 
-A key can be removed only if nothing needs it and nothing is in doubt. Whatever has not been seen is a doubt: a disk
-or region that is silent, a store that lacks something, work that is under way, or a key that others may be using.
+A key can be removed only if nothing needs it. Whatever has not been seen is a reason to keep it too: a disk or
+region that is silent, a store that lacks something, work that is under way, or a key that others may be using.
 """
 
 from collections import defaultdict
@@ -55,7 +55,7 @@ def key_accounts(view: CatalogView, evidence: Evidence) -> list[KeyAccount]:
     # The keys that only other regions and clusters know are theirs to account for. A master key that a cluster in
     # the same store needs is listed nonetheless, since a restore from there would ask for it.
     keys.update(key for key, kinds in needs.items() if kinds.keys() != {Kind.REGION})
-    common = [*evidence.doubts, *unfinished_copies(view), *_store_doubts(view, evidence)]
+    common = [*evidence.reasons, *unfinished_copies(view), *_store_reasons(view, evidence)]
     accounts = []
     for key in sorted(keys, key=lambda each: (not is_master_key(each), each)):
         account = KeyAccount(
@@ -64,12 +64,12 @@ def key_accounts(view: CatalogView, evidence: Evidence) -> list[KeyAccount]:
         for kind in Kind:
             if names := sorted(needs[key][kind]):
                 account.needs.append(KeyNeeds(kind=kind, names=names[:NAMES_MAX], count=len(names)))
-        # Doubts matter only for a key that would otherwise be called removable.
+        # These reasons matter only for a key that would otherwise be called removable.
         if not account.needs:
             account.doubts.extend(
-                _master_key_doubts(view, evidence, key)
+                _master_key_reasons(view, evidence, key)
                 if account.is_master_key
-                else _kms_key_doubts(view, evidence, key, was_used=key in former)
+                else _kms_key_reasons(view, evidence, key, was_used=key in former)
             )
             account.doubts.extend(common)
         account.can_be_removed = not account.needs and not account.doubts
@@ -139,7 +139,7 @@ def _listed_folders(view: CatalogView) -> Iterator[tuple[Kind, str, str]]:
             yield Kind.WINDOW, archive.table_name, window.folder
 
 
-def _store_doubts(view: CatalogView, evidence: Evidence) -> Iterator[str]:
+def _store_reasons(view: CatalogView, evidence: Evidence) -> Iterator[str]:
     if evidence.store is not None and (
         missing := unmet(landmarks(view), evidence.store.first_keys)
     ):
@@ -151,10 +151,10 @@ def _gone(prefixes: Iterable[str]) -> Iterator[str]:
         yield f"the backups of other clusters may need it, and the store no longer shows them: {names}"
 
 
-# --- doubts about one key ---
+# --- reasons to keep one key ---
 
 
-def _master_key_doubts(view: CatalogView, evidence: Evidence, key: str) -> Iterator[str]:
+def _master_key_reasons(view: CatalogView, evidence: Evidence, key: str) -> Iterator[str]:
     """Yield the reasons why a master key that nothing is known to need must be kept nonetheless."""
     if key not in key_history(view).retired:
         yield (
@@ -168,7 +168,7 @@ def _master_key_doubts(view: CatalogView, evidence: Evidence, key: str) -> Itera
         yield from _gone(seen - set(evidence.store.store_prefixes))
 
 
-def _kms_key_doubts(
+def _kms_key_reasons(
     view: CatalogView, evidence: Evidence, key: str, *, was_used: bool
 ) -> Iterator[str]:
     """Yield the reasons why a KMS key that nothing is known to need must be kept nonetheless."""
@@ -192,7 +192,7 @@ def store_troubles(view: CatalogView, evidence: Evidence) -> Iterator[str]:
     """Yield a message for each sign that the store is not wholly encrypted, although the catalog says so."""
     if evidence.store is None or not encryption_row(view).refuses_plain:
         return
-    yield from _store_doubts(view, evidence)
+    yield from _store_reasons(view, evidence)
     # Until then, `PLAIN` may stand for unsigned objects that the sweep has yet to sign.
     places = evidence.store.outer.items() if encryption_row(view).refuses_unsigned else ()
     if plain := some(

@@ -34,8 +34,8 @@ class Evidence:
         region, account_id, store_prefix: Those of the cluster.
         given: The ids of the master keys that the admin has.
         needs: The keys that disks and other regions say they need.
-        doubts: Messages that say who has not answered, or not in full.
-        store: None if it could not be read, which `doubts` then says. An admin without a store finds it empty.
+        reasons: Messages that say who has not answered, or not in full.
+        store: None if it could not be read, which `reasons` then says. An admin without a store finds it empty.
         trusted_prefixes: The value of `--trust-plain-backups`.
     """
 
@@ -44,6 +44,6 @@ class Evidence:
     store_prefix: str
     given: Sequence[str]
     needs: Sequence[Need] = ()
-    doubts: Sequence[str] = ()
+    reasons: Sequence[str] = ()
     store: StoreContents | None = None
     trusted_prefixes: str = ""

@@ -184,7 +184,7 @@ class Advisor:
                     findings += await reader.findings(usage, costs, prices, loads)
                 if is_clients:
                     findings += self._hot_keys(subject, loads, commands)
-                    if not covered.doubt:
+                    if not covered.reason:
                         findings += await reader.unused(usage, asked)
             answer.findings.extend(admin_pb2.Finding(**asdict(each)) for each in findings)
             if name != names[-1] and (answer.ByteSize() >= PAGE_BYTES or self._now() >= deadline):
@@ -245,8 +245,8 @@ def _head(
         currency=prices.currency,
         left_out=LEFT_OUT,
     )
-    if covered.doubt:
-        answer.notes.append(f"{covered.doubt} So nothing is called unused.")
+    if covered.reason:
+        answer.notes.append(f"{covered.reason} So nothing is called unused.")
     if silent := sum(isinstance(report, str) for report in reports.values()):
         answer.notes.append(f"{counted(silent, 'node')} did not answer, so sizes may be too small.")
     return answer

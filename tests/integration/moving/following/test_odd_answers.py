@@ -87,7 +87,9 @@ def test_an_unprocessed_write_is_in_doubt_only_if_the_target_says_so(is_unknown)
 def test_unanswered_keys_are_bounded_in_number_and_in_age(monkeypatch):
     monkeypatch.setattr(unanswered, "KEYS_MAX", 2)
     now, keys = 0, [f'{{"pk":{{"N":"{n}"}}}}' for n in range(3)]
-    kept = unanswered.Unanswered(["pk"], Timing(monotonic_s=lambda: now), replicator_state.Doubts())
+    kept = unanswered.Unanswered(
+        ["pk"], Timing(monotonic_s=lambda: now), replicator_state.SuspectKeys()
+    )
     for now, number in enumerate((0, 1, 0, 2)):
         kept.add([delete_request(keys[number].encode())])
         assert kept.needs_comparison == (now == 3)
@@ -100,7 +102,7 @@ def test_unanswered_keys_are_bounded_in_number_and_in_age(monkeypatch):
     now += 1
     settled = kept.settled()
     kept.add_keys([keys[0]])
-    assert kept.doubts().keys == [keys[1], keys[0]], "they are stored until they are copied"
+    assert kept.suspect_keys().keys == [keys[1], keys[0]], "they are stored until they are copied"
     kept.forget(settled)
     assert kept.keys() == [keys[0]]
 
@@ -133,13 +135,14 @@ def test_the_last_put_of_a_killed_follower_is_undone_if_it_lands_late(is_loaded,
         if then == "wait":
             move.clock.advance(unanswered.ARRIVAL_S_MAX)
             move.wait(
-                lambda: move.row().state.doubts == replicator_state.Doubts(), "no doubt is left"
+                lambda: move.row().state.suspect_keys == replicator_state.SuspectKeys(),
+                "no suspect key is left",
             )
         else:
             move.drain()
         assert copy.items() == [later]
         if then == "drain":
-            assert len(move.row().state.doubts.keys) == (1 if is_loaded else 2)
+            assert len(move.row().state.suspect_keys.keys) == (1 if is_loaded else 2)
 
 
 @pytest.mark.parametrize("fits", [True, False])
@@ -150,9 +153,9 @@ def test_keys_that_could_not_be_stored_call_for_a_comparison(monkeypatch, fits):
         move.catch_up()
         move.states.add_suspects(NAME, [text])
         move.catch_up()
-        assert not move.row().state.doubts.needs_comparison
+        assert not move.row().state.suspect_keys.needs_comparison
         move.catch_up()
-        assert move.row().state.doubts.needs_comparison != fits
+        assert move.row().state.suspect_keys.needs_comparison != fits
         assert any("run quorate compare" in line for line in move.lives[-1].said) != fits
 
 
@@ -172,4 +175,4 @@ def test_exports_with_an_unknown_filter_call_for_a_comparison(tmp_path, unfilter
         move.clock.advance(600)
         place = write_export(move.table, [], move.clock.now_s(), tmp_path)
         move.catch_up(export=place, unfiltered=unfiltered)
-        assert move.row().state.doubts.needs_comparison != unfiltered
+        assert move.row().state.suspect_keys.needs_comparison != unfiltered

@@ -18,7 +18,7 @@ from tests.simulation.clusters.mutations.all_rules import MUTATIONS as OF_CLUSTE
 from tests.simulation.patching import Patch, yes
 
 _newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges.without_replica
-_replication_rule, _doubted_upto_us = table_rules._replication_rule, versions.doubted_upto_us
+_replication_rule, _suspect_upto_us = table_rules._replication_rule, versions.suspect_upto_us
 
 
 class Bug(NamedTuple):
@@ -55,8 +55,8 @@ def _rule_only_with_peers(table):
     return _replication_rule(table) if table.replication and table.replication.peers else None
 
 
-def _doubt_only_pushes(*arguments, is_pulled):
-    return 0 if is_pulled else _doubted_upto_us(*arguments, is_pulled=False)
+def _suspect_only_pushes(*arguments, is_pulled):
+    return 0 if is_pulled else _suspect_upto_us(*arguments, is_pulled=False)
 
 
 def _by_arrival(dating, changes):
@@ -106,7 +106,7 @@ BUGS = {
     "a repair brings items of any age": Bug(
         "restore_after_changes",
         "deletion-undone",
-        (versions, "doubted_upto_us", _doubt_only_pushes),
+        (versions, "suspect_upto_us", _suspect_only_pushes),
     ),
     "a range that begins empty serves at once": Bug(
         "recover",

@@ -53,7 +53,7 @@ def scrub(site):
     site.until(lambda: leader_of(site) is None, "no-leader")
     leader = leader_of(site)
     group = held(site)[leader].group_id
-    tasks = spawn(leader, lambda: leader.product._repair.scrubber.why_in_doubt(group))
+    tasks = spawn(leader, lambda: leader.product._repair.scrubber.why_suspect(group))
     site.wait(10.0)
     return tasks[0].result()
 

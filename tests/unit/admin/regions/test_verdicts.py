@@ -66,13 +66,13 @@ def test_nobody_is_up_to_date_while_a_third_region_is_silent(state):
 
 @pytest.mark.parametrize("region", IDS)
 @pytest.mark.parametrize(
-    "doubt",
+    "reason",
     [{"epoch": b"x"}, {"settings_digest": b"x"}, {"is_repair_due": True}, {"silent_partitions": 1}],
     ids=str,
 )
-def test_a_doubt_about_one_member_leaves_all_unproven(region, doubt):
+def test_a_reason_at_one_member_leaves_all_unproven(region, reason):
     regions = Regions()
-    regions.answers[region].MergeFrom(Proof(**doubt))
+    regions.answers[region].MergeFrom(Proof(**reason))
     assert regions.states() == ["unproven"] * 3
     assert not any(each.is_proven or each.has_everything for each in regions.verdicts())
 

@@ -92,7 +92,7 @@ def removals(file, slips):
     live = {each.name: as_applied(each) for each in tables}
     for each in tables:
         assert each.recovery_days >= 30
-        assert not each.origin.doubts
+        assert not each.origin.slip_reasons
         assert not plan_table(each, live[each.name], Options()).has_drift
     found = set()
     for slip, changed in slips(text):

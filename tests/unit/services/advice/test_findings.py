@@ -182,13 +182,13 @@ def test_unused_needs_all_of_the_days():
 def test_coverage():
     admins, routers = list(range(START - 600, WEEK.end_s, 600)), list(range(*WEEK, 5 * HOUR))
     assert coverage(WEEK, admins, routers) == Coverage(WEEK, "")
-    assert "nothing of the last 7 days" in coverage(WEEK, [], []).doubt
+    assert "nothing of the last 7 days" in coverage(WEEK, [], []).reason
     late = coverage(WEEK, admins[1 + 4 * 144 :], routers[20:])
-    assert (late.span.minutes, "only 3 days" in late.doubt) == (3 * 1440, True)
-    assert "has nothing from" in coverage(WEEK, admins[:100] + admins[106:], routers).doubt
-    assert "has nothing from" in coverage(WEEK, admins[:-10], routers).doubt
-    assert "No router has recorded" in coverage(WEEK, admins, routers[6:]).doubt
-    assert "No router has recorded" in coverage(WEEK, admins, []).doubt
+    assert (late.span.minutes, "only 3 days" in late.reason) == (3 * 1440, True)
+    assert "has nothing from" in coverage(WEEK, admins[:100] + admins[106:], routers).reason
+    assert "has nothing from" in coverage(WEEK, admins[:-10], routers).reason
+    assert "No router has recorded" in coverage(WEEK, admins, routers[6:]).reason
+    assert "No router has recorded" in coverage(WEEK, admins, []).reason
 
 
 def test_a_disk_that_was_enlarged_keeps_its_rate():

@@ -488,7 +488,7 @@ def test_an_acknowledged_step_is_applied_with_the_next_entry_or_soon(world):
     assert read(world, "b") == item("b", n={"N": "4"})
 
 
-def test_a_leader_whose_lease_is_in_doubt_says_nothing_before_it_is_done(world):
+def test_a_leader_whose_lease_is_uncertain_says_nothing_before_it_is_done(world):
     intent = prepare(world, more("b")).position
     world.group.lease = False
     assert ask(world, COMMIT, intent=intent) == []

@@ -161,8 +161,8 @@ function valueOf(cell, isQuoted, column, readNumber) {
     if (!words.includes(word)) throw new InputError(`${quoted(text)} is not ${words.join(" or ")}`);
     return { [type]: word !== "false" };
   }
-  const doubt = cell.length >= CELL_CHARACTERS_MAX ? ", which is so long that a spreadsheet may have cut it off" : "";
-  const content = at(`in the cell's JSON${doubt}`, () => parseJson(text));
+  const reason = cell.length >= CELL_CHARACTERS_MAX ? ", which is so long that a spreadsheet may have cut it off" : "";
+  const content = at(`in the cell's JSON${reason}`, () => parseJson(text));
   if (type.length === 1 && isTyped) return { [type]: content };
   if (type.length === 2 && Array.isArray(content)) return { [type]: content.map((each) => each?.text ?? each) };
   const value = fromPlain(content);
