@@ -45,7 +45,7 @@ from tests.containers.inside import ADMINS_SECRETS, Report, beside, step
 from tests.containers.regions import Regions
 from tests.containers.reinstall import Reinstallation
 from tests.containers.stretch import StretchTrial
-from tests.containers.switching import check_out, renew_certificates, switch_over
+from tests.containers.switching import check_out, renew_certificates
 from tests.containers.upgrading import Earlier
 from tests.support.waiting import wait_until
 from tests.upgrade.releases import PREVIOUS
@@ -120,12 +120,12 @@ def crash(cluster: ContainerCluster, name: str) -> None:
     )
 
 
-def upgrade(project: "Project", image: str, *flags: str) -> str:
-    """With the command that people have, to an image that differs or with `--restart`."""
+def upgrade(project: "Project", image: str) -> str:
+    """With the command that people have, to an image that differs."""
     cluster = project.cluster
     before = {entry["name"]: entry["container"] for entry in cluster.processes()}
     project.use(image)
-    project.upgrade(*flags)
+    project.upgrade()
     after = {entry["name"]: entry["container"] for entry in cluster.processes()}
     assert after.keys() == before.keys()
     assert not set(after.values()) & set(before.values()), "a container is still the old one"
@@ -227,16 +227,12 @@ class Project:
         """Run `quorate` in the admin's container."""
         return self.compose("exec", "-T", "admin-0", "quorate", *arguments)
 
-    def upgrade(self, *flags: str) -> None:
+    def upgrade(self) -> None:
         """Run `compose-upgrade`, which replaces the containers that differ from the file."""
-        words = [str(ROOT / "deploy" / "compose-upgrade"), *flags, *self.words]
+        words = [str(ROOT / "deploy" / "compose-upgrade"), *self.words]
         done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=1200)
         assert done.returncode == 0, done.stdout + done.stderr
         self.cluster.start(BACK_S)
-
-    def restart(self) -> str:
-        """Replace every process's container, one at a time."""
-        return upgrade(self, self.image, "--restart")
 
     def up(self) -> None:
         """Start what does not run."""
@@ -283,9 +279,6 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
         if options.only in (None, "functions"):
             with Project(engine, COMPOSE_FILE, image, directory) as project:
                 try_functions(project)
-        if options.only == "stages":
-            with Project(engine, COMPOSE_FILE, image, directory) as project:
-                try_stages(project)
         if options.only in (None, "cluster"):
             with Project(engine, COMPOSE_FILE, image, directory) as project:
                 next_image = f"{image.partition(':')[0]}:next"
@@ -316,14 +309,6 @@ def try_earlier(project: Project, image: str) -> None:
     project.secrets("save")
     try_night(project, image, try_beside(project, image))
     print("verdict: the cluster was upgraded under load, and has all its data")
-
-
-def try_stages(project: Project) -> None:
-    """A cluster whose stored stage is `plain` gets TLS and signatures under load."""
-    project.compose("run", "--rm", "--entrypoint", "quorate-secrets", "secrets", "create", "plain")
-    step("the open cluster is up", project.up)
-    with beside(project.cluster, project.image) as inside:
-        switch_over(project, inside, ENDPOINT)
 
 
 def try_functions(project: Project) -> None:
@@ -399,9 +384,9 @@ def main(argv: list[str]) -> int:
     )
     parser.add_argument(
         "--only",
-        choices=("cluster", "regions", "stretch", "manual", "functions", "stages"),
-        help="one of the three deployments under faults, the manual's way back from deleted volumes, a function"
-        " that tries to read the master key, or an open cluster that gets TLS and signatures",
+        choices=("cluster", "regions", "stretch", "manual", "functions"),
+        help="one of the three deployments under faults, the manual's way back from deleted volumes, or a function"
+        " that tries to read the master key",
     )
     parser.add_argument(
         "--from",

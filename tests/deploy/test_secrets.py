@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from deployment_secrets.authority import STAGES, Authority
+from deployment_secrets.authority import Authority
 from deployment_secrets.command import exports, reminder
 from deployment_secrets.kubernetes import KubernetesSecrets
 from deployment_secrets.store import Refused
@@ -84,16 +84,26 @@ def test_regions_get_a_certificate_of_the_stretch_cluster_and_none_of_its_keys(s
     assert changed(given, store.read("stretch/regions")) == {"tls.crt", "tls.key"}
 
 
-def test_an_earlier_cluster_stays_plain_and_goes_on_step_by_step(store, tmp_path):
+def test_data_without_secrets_gets_those_of_a_closed_cluster(store, tmp_path):
     (tmp_path / "disks/2/node.json").touch()
     authority = Authority(store, {"": "router"})
-    authority.create("plain")
-    with pytest.raises(Refused, match="the stage is plain: go one step"):
-        authority.set_stage("prefer")
-    for stage in STAGES:
-        authority.set_stage(stage)
+    with pytest.raises(Refused, match="quorate-secrets create require"):
         authority.maintain(NOW)
-        assert store.read("storagenode")["stage"] == stage
+    authority.create(may_have_data=True)
+    assert store.read("storagenode")["stage"] == "require"
+
+
+@pytest.mark.parametrize("stage", ["plain", "allow", "prefer"])
+def test_a_lower_stage_is_never_handed_out_and_its_keys_are_kept(authority, store, tmp_path, stage):
+    closed = json.loads(saved_copy(authority))
+    store.write("authority", {"files.json": (copy := json.dumps(closed | {"stage": stage}))})
+    with pytest.raises(Refused, match=f"the stage is {stage}.*stage require"):
+        authority.maintain(NOW)
+    authority.raise_stage()
+    assert authority.files() == closed
+    empty(tmp_path, "authority", *BUNDLES)
+    authority.load(copy)
+    assert (authority.files(), store.read("router")["stage"]) == (closed, "require")
 
 
 def test_a_later_start_repairs_bundles_and_adds_hosts(authority, store, tmp_path):
@@ -138,15 +148,12 @@ def test_a_command_can_call_an_admin_as_the_operator(authority, capfd):
 
     assert variables() == ["root.key", "certs"]
     assert variables(QUORATE_CLUSTER_TLS="/own") == ["root.key", "/own"]
-    for stage in ("prefer", "allow"):
-        authority.set_stage(stage)
-    assert variables() == ["root.key"]
 
 
 def test_a_master_key_is_never_generated_twice(authority, store, tmp_path):
     before = store.read("router")
     with pytest.raises(Refused, match="exist already"):
-        authority.create("plain")
+        authority.create(may_have_data=True)
     (tmp_path / "authority/files.json").unlink()
     with pytest.raises(Refused, match="restore it"):
         authority.maintain(NOW)
@@ -293,7 +300,7 @@ def test_kubernetes_makes_secrets_by_itself_only_for_a_new_cluster():
         KubernetesSecrets(lambda _, path: answers[path.split("?")[0]]).check_has_no_data()
 
     check("2026-06")
-    with pytest.raises(Refused, match="quorate-secrets create plain"):
+    with pytest.raises(Refused, match="quorate-secrets create require"):
         check("2026-01")
     with pytest.raises(Refused, match="from your saved copy"):
         check("2026-06", "Running")
@@ -329,7 +336,7 @@ def settings(tmp_path):
     program.write_text("#!/bin/sh\nenv | sed -n '/SECRETS_DIR/d; /_STORE/d; s/^QUORATE_//p'")
     program.chmod(0o755)
 
-    def run(command, stage, **given):
+    def run(command, stage="require", **given):
         (tmp_path / "process" / "stage").write_text(stage)
         environment = {"PATH": "/usr/bin:/bin", "QUORATE_SECRETS_DIR": "."}
         environment |= {"QUORATE_BACKUP_STORE": "none", **given}
@@ -340,73 +347,69 @@ def settings(tmp_path):
     return run
 
 
-@pytest.mark.parametrize(
-    ("stage", "expected"),
-    [
-        ("plain", ["true", None, None, None]),
-        ("allow", ["true", "allow", "./endpoint", "allow"]),
-        ("prefer", ["true", "prefer", "./endpoint", "allow"]),
-        ("require", [None, "require", "./endpoint", None]),
-    ],
-)
-def test_the_settings_of_each_stage(settings, stage, expected):
-    found = settings("router", stage)
-    assert [*map(found.get, ("INSECURE", "CLUSTER_TLS_MODE", "TLS", "TLS_MODE"))] == expected
-    assert ("CLUSTER_TLS" in settings("status", stage)) == (stage in ("prefer", "require"))
+def test_every_process_has_tls_and_the_master_key(settings):
+    common = {"CLUSTER_TLS": "./process", "MASTER_KEY_FILE": "./process/master.key"}
+    assert settings("storagenode") == common
+    assert settings("router") == common | {"TLS": "./endpoint"}
+    assert settings("status") == {
+        "CLUSTER_TLS": "./operator",
+        "ROOT_KEY_FILE": "./operator/root.key",
+    }
     for as_an_admin in ("auth reset-root-key", "recover", "recover --yes"):
-        assert settings(as_an_admin, stage) == settings("admin", stage)
+        assert settings(as_an_admin) == settings("admin")
 
 
 def test_the_doctor_has_an_operators_certificate_for_admins_and_an_admins_for_nodes(
     settings, tmp_path
 ):
-    def admin_flags(command, stage="require", **given):
-        found = settings(command, stage, **{"QUORATE_CATALOG": "node:7000", **given})
+    def admin_flags(command, **given):
+        found = settings(command, **{"QUORATE_CATALOG": "node:7000", **given})
         commands = argparse.ArgumentParser()
         add_doctor(commands.add_subparsers())
         return commands.parse_args(found["WORDS"].split(",")).admin_flags
 
-    assert settings("doctor", "require")["CLUSTER_TLS"] == "./operator"
+    assert settings("doctor")["CLUSTER_TLS"] == "./operator"
     (tmp_path / "libexec" / "quorate").write_text('#!/bin/sh\nIFS=,; echo "WORDS=$*"')
     own = ["--cluster-tls", "./process"]
-    assert admin_flags("doctor") == admin_flags("doctor --bundle -", "prefer") == own
+    assert admin_flags("doctor") == admin_flags("doctor --bundle -") == own
     assert admin_flags("doctor -- --catalog other:7000") == ["--catalog", "other:7000"]
-    assert admin_flags("doctor --admin other:50051") == admin_flags("doctor", "allow") == []
+    assert admin_flags("doctor --admin other:50051") == []
     assert admin_flags("doctor", QUORATE_CLUSTER_TLS="/own") == []
     assert admin_flags("doctor", QUORATE_CATALOG="") == []
 
 
 def test_a_mounted_certificate_for_the_stretch_cluster_is_used(settings, tmp_path):
-    assert "STRETCH_TLS" not in settings("router", "require")
+    assert "STRETCH_TLS" not in settings("router")
     (tmp_path / "stretch").mkdir()
-    assert settings("admin", "require")["STRETCH_TLS"] == "./stretch"
-    assert "STRETCH_TLS" not in settings("admin", "allow")
+    assert settings("admin")["STRETCH_TLS"] == "./stretch"
 
 
 def test_the_wrapper_leaves_own_settings_alone(settings):
-    found = settings("router", "require", QUORATE_TLS="/own", QUORATE_MASTER_KEY="k")
+    found = settings("router", QUORATE_TLS="/own", QUORATE_MASTER_KEY="k")
     assert (found["TLS"], found.get("MASTER_KEY_FILE")) == ("/own", None)
     assert settings("router", "plain", QUORATE_SECRETS_DIR="") == settings("local", "plain") == {}
 
 
 def test_the_hold_on_backups_comes_with_the_generated_master_key(settings, tmp_path):
-    assert "BACKUP_HOLD_FILE" not in settings("admin", "require")
+    assert "BACKUP_HOLD_FILE" not in settings("admin")
     (tmp_path / "process/backup-hold").touch()
     for role in ("admin", "router"):
-        assert settings(role, "require")["BACKUP_HOLD_FILE"] == "./process/backup-hold"
+        assert settings(role)["BACKUP_HOLD_FILE"] == "./process/backup-hold"
         for own in ("QUORATE_MASTER_KEY", "QUORATE_MASTER_KEY_FILE"):
-            assert "BACKUP_HOLD_FILE" not in settings(role, "require", **{own: "own"})
+            assert "BACKUP_HOLD_FILE" not in settings(role, **{own: "own"})
 
 
 @pytest.mark.parametrize("role", ["storagenode", "router", "admin"])
 def test_no_process_starts_unless_it_has_a_store_or_is_told_none(settings, role, capfd):
     with pytest.raises(subprocess.CalledProcessError):
-        settings(role, "require", QUORATE_BACKUP_STORE="")
+        settings(role, QUORATE_BACKUP_STORE="")
     assert "Set QUORATE_BACKUP_STORE" in capfd.readouterr().err
-    assert settings(f"{role} --backup-store=none", "require", QUORATE_BACKUP_STORE="")
-    assert settings("status", "require", QUORATE_BACKUP_STORE="")
+    assert settings(f"{role} --backup-store=none", QUORATE_BACKUP_STORE="")
+    assert settings("status", QUORATE_BACKUP_STORE="")
 
 
-def test_nothing_starts_without_a_stage(settings):
+@pytest.mark.parametrize("stage", ["", "plain", "allow", "prefer"])
+def test_nothing_starts_at_another_stage(settings, stage, capfd):
     with pytest.raises(subprocess.CalledProcessError):
-        settings("storagenode", "")
+        settings("storagenode", stage)
+    assert "not `require`" in capfd.readouterr().err

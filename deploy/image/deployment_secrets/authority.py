@@ -2,7 +2,7 @@
 
 The originals are these files. They are stored as one document, so that they change together:
 
-    stage           one of `STAGES`
+    stage           `REQUIRE`
     root.key        the root key
     master.key      the master keys                  (below REGION/ if the deployment has several regions)
     *.retired       the keys that `quorate auth remove-master-key` has taken out; no process gets them
@@ -26,12 +26,8 @@ from cryptography import x509
 
 from deployment_secrets.store import Files, Refused, Store
 
-STAGES = ("plain", "allow", "prefer", "require")
-"""The way from an open cluster to one that requires TLS and signatures. Neighbours work with each other.
-
-From `allow` on, clients may use HTTPS and processes accept mutual TLS. From `prefer` on, processes connect with it.
-At `require`, nothing plain is accepted and signatures are enforced.
-"""
+REQUIRE = "require"
+"""The only stage: processes require TLS and signatures. Up to 1.0.0rc2, lower ones left a cluster open."""
 RENEW_BEFORE = timedelta(days=60)
 ORIGINALS, DOCUMENT = "authority", "files.json"
 SAVED = "saved"
@@ -62,8 +58,12 @@ def bundles_of(
         last["master.key"] = _for_processes(last["master.key"], files)
         return tls(f"{prefix}certs/{role}") | hold | last
 
-    if take("stage")["stage"].strip() not in STAGES:
-        raise Refused(f"the stage must be one of {', '.join(STAGES)}")
+    if (stage := take("stage")["stage"].strip()) != REQUIRE:
+        raise Refused(
+            f"the stage is {stage}, but this release requires TLS and signatures; nothing was changed. Go through "
+            "the stages on 1.0.0rc2, or stop all processes and run `quorate-secrets stage require`. That locks "
+            "out the clients that lack an access key or HTTPS"
+        )
     bundles = {f"{region}/region": tls(f"regions/{region}") for region in regions if region}
     for prefix in map(_prefix, regions):
         bundles[f"{prefix}endpoint"] = tls(f"{prefix}certs/endpoint")
@@ -140,9 +140,8 @@ def _read_copy(text: str) -> Files:
 
 def _operator_variables(files: Files) -> dict[str, str]:
     """Return the variables with which a command among the files is let in by an admin."""
-    has_tls = "certs/ca.crt" in files and files["stage"].strip() in ("prefer", "require")
     return {"QUORATE_ROOT_KEY_FILE": "root.key"} | (
-        {"QUORATE_CLUSTER_TLS": "certs"} if has_tls else {}
+        {"QUORATE_CLUSTER_TLS": "certs"} if "certs/ca.crt" in files else {}
     )
 
 
@@ -200,8 +199,8 @@ class Authority:
             raise Refused("there are no secrets yet: see the log of this container")
         return dict(json.loads(stored[DOCUMENT]))
 
-    def create(self, stage: str | None = None) -> None:
-        """Generate everything. Without `stage`, the cluster must be new, and is closed."""
+    def create(self, *, may_have_data: bool = False) -> None:
+        """Generate everything. Without `may_have_data`, the cluster must be new."""
         if self._store.read(ORIGINALS):
             raise Refused("the secrets exist already")
         for region in self._hosts:
@@ -209,10 +208,9 @@ class Authority:
                 raise Refused(
                     f"processes have a master key, but `{ORIGINALS}` is gone: restore it from your saved copy"
                 )
-        if not stage:
+        if not may_have_data:
             self._store.check_has_no_data()
-            stage = "require"
-        files = after_running({"stage": stage}, ["quorate", "auth", "new-root-key", "root.key"])
+        files = after_running({"stage": REQUIRE}, ["quorate", "auth", "new-root-key", "root.key"])
         # Regions begin with the same key, so that each can restore what another has backed up.
         master_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]
         files |= {f"{_prefix(region)}master.key": master_key for region in self._hosts}
@@ -253,7 +251,7 @@ class Authority:
 
     def load(self, copy: str) -> None:
         """Make a saved copy the originals of a deployment that has none. Existing ones are never replaced."""
-        files = _as_saved(_read_copy(copy))
+        files = _as_saved(_read_copy(copy)) | {"stage": REQUIRE}
         if self._store.read(ORIGINALS) and _as_saved(self.files()) != files:
             raise Refused(
                 "this deployment has secrets already, and its data may need them; nothing was changed. "
@@ -261,13 +259,10 @@ class Authority:
             )
         self._store_all({}, files)
 
-    def set_stage(self, stage: str) -> None:
-        """Go to a neighbouring stage. A process follows when it starts again."""
+    def raise_stage(self) -> None:
+        """Replace a lower stage that 1.0.0rc2 or an earlier release has left."""
         before = self.files()
-        present = before["stage"].strip()
-        if abs(STAGES.index(stage) - STAGES.index(present)) > 1:
-            raise Refused(f"the stage is {present}: go one step at a time ({', '.join(STAGES)})")
-        self._store_all(before, before | {"stage": stage})
+        self._store_all(before, before | {"stage": REQUIRE})
 
     def _with_certificates(self, files: Files) -> Files:
         for region, hosts in self._hosts.items():

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from deployment_secrets.authority import SAVE_COMMAND, STAGES, Authority
+from deployment_secrets.authority import REQUIRE, SAVE_COMMAND, Authority
 from deployment_secrets.kubernetes import KubernetesSecrets, call_api
 from deployment_secrets.store import Files, Refused, Store
 from deployment_secrets.volumes import Volumes
@@ -34,8 +34,7 @@ def exports(files: Files, region: str) -> str:
         variables = {name: credentials.get("default", name) for name in names}
     except configparser.Error:
         raise Refused("root.key is not an AWS credentials file") from None
-    scheme = "http" if files["stage"].strip() == "plain" else "https"
-    variables |= {"AWS_ENDPOINT_URL": f"{scheme}://127.0.0.1:8000"}
+    variables |= {"AWS_ENDPOINT_URL": "https://127.0.0.1:8000"}
     variables |= {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
     trusted = "".join(text for path, text in files.items() if path.endswith("certs/ca.crt"))
     return "\n".join(
@@ -68,13 +67,13 @@ def _parser() -> argparse.ArgumentParser:
     add("env", help=f"print shell commands that export the root key and write {CA_FILE}")
     add("save", help="print a copy of all secrets, the master key among them")
     add("load", help="before the first start, take such a copy from standard input")
-    stage = add("stage", help="show the stage, or set the one that processes start with")
-    stage.add_argument("stage", choices=STAGES, nargs="?")
+    stage = add("stage", help="while no process runs, close a cluster that 1.0.0rc2 has left open")
+    stage.add_argument("stage", choices=(REQUIRE,))
     run = add("run", help="run a command among the files, and hand out what it changes")
     run.add_argument("program")
     run.add_argument("arguments", nargs=argparse.REMAINDER)
-    create = add("create", help="generate the secrets when `serve` cannot tell the first stage")
-    create.add_argument("stage", choices=("plain", "require"))
+    create = add("create", help="generate the secrets for data that has never had any")
+    create.add_argument("stage", choices=(REQUIRE,))
     return parser
 
 
@@ -112,8 +111,7 @@ def _serve(authority: Authority, environment: Mapping[str, str]) -> None:
         try:
             with _locked():
                 authority.maintain(datetime.now(UTC))
-                files = authority.files()
-            message = f"the secrets are in place; the stage is {files['stage']}"
+            message = "the secrets are in place"
             if to_do := reminder(authority, environment):
                 message += f"\nquorate-secrets: {to_do}"
             ready.touch()
@@ -143,12 +141,9 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
             elif flags.action == "run":
                 authority.run([flags.program, *flags.arguments], environment)
             elif flags.action == "create":
-                authority.create(flags.stage)
-            elif flags.stage:
-                authority.set_stage(flags.stage)
-                print(f"now restart every process, one at a time, to bring it to {flags.stage}")
+                authority.create(may_have_data=True)
             else:
-                print(authority.files()["stage"].strip())
+                authority.raise_stage()
             if to_do := reminder(authority, environment):
                 print(f"quorate-secrets: {to_do}", file=sys.stderr)
     except _FAILURES as error:

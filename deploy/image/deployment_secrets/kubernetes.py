@@ -82,8 +82,7 @@ class KubernetesSecrets:
         """Check that no cluster has run here.
 
         Raises:
-            Refused: A storage node has started, or older claims exist. Those may as well be left from a first
-                attempt that never started, and a guess would then found an open cluster.
+            Refused: A storage node has started, or older claims exist. Their data may need lost secrets.
         """
         pods = self._call("GET", f"pods?{STORAGE_NODES}")["items"]
         if any(pod["status"]["phase"] != "Pending" for pod in pods):
@@ -94,7 +93,7 @@ class KubernetesSecrets:
         claims = self._call("GET", f"persistentvolumeclaims?{STORAGE_NODES}")["items"]
         if any(claim["metadata"]["creationTimestamp"] < applied for claim in claims):
             raise Refused(
-                "there are older volume claims, but no secrets. In this pod, run `quorate-secrets create plain` if "
-                "they hold an open cluster, or `quorate-secrets create require` if they are empty. If the cluster "
-                "had secrets, restore the Secret quorate-authority"
+                "there are older volume claims, but no secrets. If the cluster had secrets, restore the Secret "
+                "quorate-authority. If the claims are empty or hold an open cluster, run `quorate-secrets create "
+                "require` in this pod"
             )

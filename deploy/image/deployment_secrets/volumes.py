@@ -43,5 +43,5 @@ class Volumes:
         if any((disk / "node.json").exists() for disk in self._disks.iterdir()):
             raise Refused(
                 "there is data, but no secrets. Give your saved copy to `quorate-secrets load`. "
-                "Only if the cluster has always been open, run `quorate-secrets create plain`"
+                "Only if the cluster has always been open, run `quorate-secrets create require`"
             )

@@ -19,7 +19,7 @@ kubectl -n {{ .Release.Namespace }} exec deploy/secrets -- quorate-secrets save
     items: [{key: ca.crt, path: ca.crt}, {key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
 {{- end }}
 
-{{/* The source of a projected volume with the file `stage`, which says whether TLS is required. Takes `root` and `role`. */}}
+{{/* The source of a projected volume with the file `stage`, without which no process starts. Takes `root` and `role`. */}}
 {{- define "quorate.stageSource" -}}
 {{- if include "quorate.generatesSecrets" .root -}}
 - secret: {name: quorate-{{ .role }}, items: [{key: stage, path: stage}]}
