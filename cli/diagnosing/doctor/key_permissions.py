@@ -135,8 +135,9 @@ def _ways_in(
         arn = table_arn(region, account_id, name)
         yield from ways(_OF_TABLES, arn)
         yield from ways(("RestoreTableFromBackup",), f"{arn}/backup/*")
-        for index in (*table.local_indexes, *table.global_indexes):
-            yield from ways(_OF_INDEXES, f"{arn}/index/{index.name}")
+        for indexes in (table.local_indexes, table.global_indexes):
+            for index in indexes:
+                yield from ways(_OF_INDEXES, f"{arn}/index/{index.name}")
     for of_table, label in view.streams:
         if of_table == table_id:
             yield from ways(_OF_STREAMS, stream_arn(region, account_id, name, label), label)
