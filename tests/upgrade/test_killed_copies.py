@@ -24,6 +24,8 @@ WITH_STAGING_FILES = "732bc981"
 AWAY, *OTHERS = "storage-az1-0", "storage-az2-0", "storage-az3-0"
 KEYS = [f"item {n}" for n in range(60)]
 DELETED = KEYS[::6]
+ITEMS = DATA + (256).to_bytes(8) + bytes(2)
+"""How the engine's keys of the table's only partition begin."""
 ITEM_BYTES = 300_000
 OLD, NEW = ({"text": {"S": letter * ITEM_BYTES}} for letter in "on")
 RECEIVED = re.compile(r"^quorate_storagenode_snapshot_received_bytes_total\S* (\S+)", re.M)
@@ -80,7 +82,7 @@ def test_the_sample_is_half_overwritten_and_has_its_notes(tmp_path, commit):
         plyvel().DB(str(tmp_path / AWAY / "engine")) as engine,
     ):
         notes = [len(list(engine.iterator(prefix=each))) for each in (COPYING, INSTALLING)]
-        items = sum(b"item " in key for key in engine.iterator(prefix=DATA, include_value=False))
+        items = len(list(engine.iterator(prefix=ITEMS, include_value=False)))
     assert notes == [commit != WITH_STAGING_FILES, 1]
     assert items not in (0, len(KEYS), len(KEYS) - len(DELETED))
 
