@@ -129,8 +129,7 @@ class _Trigger:
         id: A UUID.
         generation: Grows with each change that the trigger's admin must follow.
         transition: The state that clients see until it has done so, such as `Creating`.
-        checks_account: Whether its stream or queue must be of the account in its ARN. If not, it is found by its
-            name alone.
+        checks_account: Only 1.0.0rc2 reads it, and without it finds a stream or queue by its name alone.
         conversions: How often it has moved on to the successor of its stream, because its table was converted.
     """
 
@@ -141,7 +140,7 @@ class _Trigger:
     generation: int = 1
     transition: str
     modified_ms: int
-    checks_account: bool = False
+    checks_account: bool = True
     conversions: int = 0
     version: int = 1
 

@@ -181,9 +181,7 @@ class KinesisStream(Destination):
         self._aws = AwsServices(context)
         # The name alone would mean the stream of the cluster's own credentials, whatever ARN the caller was
         # allowed. It is sent too, because some emulators know nothing else.
-        self._stream = {"StreamName": self._address.name}
-        if row.checks_account:
-            self._stream["StreamARN"] = self._address.arn
+        self._stream = {"StreamName": self._address.name, "StreamARN": self._address.arn}
 
     def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change:
         """See `Target`."""
@@ -209,9 +207,7 @@ class KinesisStream(Destination):
                 ) from None
             raise
         match answer:
-            case {"StreamDescription": {"StreamARN": found}} if (
-                found != arn and self._row.checks_account
-            ):
+            case {"StreamDescription": {"StreamARN": found}} if found != arn:
                 raise TriggerError(f"{arn}: the endpoint's stream of that name is {found}")
 
     async def _put(self, changes: Sequence[Change]) -> list[str]:

@@ -80,7 +80,7 @@ class FailureReports:
             )
             # Not every service heeds the owner, and the function's role was checked for this account's queue.
             owner = _ACCOUNT_IN_URL.search(str(queue.get("QueueUrl")))
-            if row.checks_account and owner is not None and owner[1] != account_id:
+            if owner is not None and owner[1] != account_id:
                 raise TriggerError(
                     f"{arn}: the endpoint's queue of that name is of account {owner[1]}"
                 )

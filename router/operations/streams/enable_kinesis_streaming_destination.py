@@ -52,7 +52,6 @@ async def handle(request: KinesisStreamingDestinationInput, call: Call) -> Membe
             precision=precision or "",
             transition="ENABLING",
             modified_ms=now_ms(call),
-            checks_account=True,
         )
         replaced = [rows[row.arn]] if row.arn in rows else ended[: len(rows) // LISTED_MAX]
         # The table's row orders this among other calls, and against the admin that ends the recording of changes.

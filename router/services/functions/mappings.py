@@ -110,7 +110,6 @@ async def _create_mapping(call: LambdaCall) -> Members:
         transition="Creating",
         modified_ms=call.now_ms,
         tags=checked_tags(call.request.get("Tags", {})),
-        checks_account=True,
     )
     call.writes.append(insert(row))
     return await _accept(call, row)
@@ -127,7 +126,6 @@ async def _update_mapping(call: LambdaCall) -> Members:
     row = replace(
         row,
         settings=settings,
-        checks_account=row.checks_account or settings.on_failure != row.settings.on_failure,
         is_enabled=is_enabled,
         generation=row.generation + 1,
         transition="Updating" if is_enabled == row.is_enabled else switching,

@@ -60,7 +60,7 @@ async def test_a_stream_is_not_reached_under_another_account(kinesis):
 
 
 @on_loop
-async def test_a_destination_of_an_earlier_release_is_still_reached_by_name_alone(kinesis):
+async def test_the_account_of_a_destination_from_0_8_0_is_checked_too(kinesis):
     flag, puts = kinesis
     async with started(flag) as database:
         await database.create()
@@ -72,10 +72,10 @@ async def test_a_destination_of_an_earlier_release_is_still_reached_by_name_alon
             "transition": "ENABLING",
             "modified_ms": 0,
             "arn": stream(OTHER),
+            "checks_account": False,
         }
         await catalog.write([insert(msgspec.convert(stored, DestinationRow))])
-        assert await statuses_after_a_put(database) == ["ACTIVE"]
-        assert [each.keys() for each in puts] == [{"StreamName", "Records"}]
+        assert (await statuses_after_a_put(database), puts) == (["ENABLE_FAILED"], [])
 
 
 @pytest.fixture(scope="module")
