@@ -1,7 +1,7 @@
 """A storage node's data directory: the disk's identity, its known peers, and the lock that admits one process.
 
 lock         held (flock) while a process runs on the directory
-node.json    identity of this disk and the cluster it belongs to
+node.json    identity of this disk, the cluster it belongs to, and that cluster's version
 peers.json   other nodes as last known
 keys         the disk's keys, once it encrypts (`encryption.key_file`)
 start.json   where the node last listened, and how often it has started
@@ -14,12 +14,10 @@ damaged      why the directory must not be used any more; it is set aside once t
 reason       the same, in a directory that was set aside; a start ignores it
 failed       the error of the disk that ended the last process; the next start reads the files in question again
 crash        stacks of a process that crashed in native code; else empty (`crashes`)
-needs_release   the oldest release that can read all of this, if ours may not
 
-What a newer release has written is neither damaged nor ours to change: the node does not start on it. A release
-that is going to write anything here that older ones cannot read first writes its own name into `needs_release`, and
-the next version into `node.json`, which is checked before all else. `node.json` may have the name too, under
-`needs_release`.
+What a newer release has written is neither damaged nor ours to change: the node does not start on it. `node.json`
+is checked before all else. It gets the cluster version, and the name of the release that has written that, before
+anything is written here that older releases cannot read.
 """
 
 import contextlib
@@ -33,6 +31,7 @@ from typing import Any, TypeVar
 import msgspec
 from zlib_ng.zlib_ng import crc32
 
+from catalog.cluster_version import NEWEST
 from proto.wire.disk_messages import LogHistory, Watermark
 from raft.files import refuse_newer_segments, segment_files
 from raft.group import NewerRelease
@@ -45,7 +44,6 @@ PLAIN_VERSION = 4
 """Identity version of a disk that has no keys."""
 ENCRYPTED_VERSION = 5
 """Identity version of a disk that has the file `keys`, and may hold encrypted data, with the same fields."""
-NEEDS_RELEASE = "needs_release"
 ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
 DAMAGE_NOTE = "damaged"
@@ -82,6 +80,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         cluster_id: Empty while no cluster is known.
         replaces_damaged: Whether damaged data of this node was set aside before: somewhere there is, or was, a
             cluster that it belongs to.
+        cluster_version: The one that the node has adopted. Unset while that is 1, since 1.0.0rc2 takes a member
+            that it does not know for a newer release's, and refuses the directory.
+        needs_release: The release that has set `cluster_version`, which an older one names when it refuses.
     """
 
     version: int = PLAIN_VERSION
@@ -90,6 +91,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     az: str
     cluster_id: str = ""
     replaces_damaged: bool = False
+    cluster_version: int | msgspec.UnsetType = msgspec.UNSET
+    needs_release: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Peer(msgspec.Struct, frozen=True):
@@ -314,10 +317,12 @@ def _decode_identity(path: Path) -> Identity:
         raise DamagedDirectory(f"{path}: {error}") from error
     added = sorted(fields.keys() - known.keys())
     sums = (_checksum(identity), crc32(msgspec.json.encode(fields)))
-    if added and len(known) == len(Identity.__struct_fields__) and checksum in sums:
+    if added and known == msgspec.to_builtins(identity) and checksum in sums:
         raise NewerRelease(f"node.json has a member {added[0]!r}")
     if added or checksum != sums[0]:
         raise DamagedDirectory(f"{path}: the checksum is wrong")
+    if (identity.cluster_version or 0) > NEWEST:
+        raise NewerRelease(f"node.json has cluster version {identity.cluster_version}")
     return identity
 
 
@@ -326,10 +331,7 @@ def needed_release(path: Path) -> str:
     name: object = ""
     with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
         fields = msgspec.json.decode((path / "node.json").read_bytes())
-        name = fields.get(NEEDS_RELEASE, "") if isinstance(fields, dict) else ""
-    if not name:
-        with contextlib.suppress(OSError):
-            name = (path / NEEDS_RELEASE).read_text("utf-8", "replace").strip()
+        name = fields.get("needs_release", "") if isinstance(fields, dict) else ""
     return name if isinstance(name, str) and name.isprintable() and len(name) <= 40 else ""
 
 

@@ -1,6 +1,7 @@
 """The control plane: decides where partitions live and carries it out, in the admin process that holds the lease.
 
-The modules here hold the lease, run jobs and reconcilers, and collect nodes' reports. The subpackages do the work:
+The modules here hold the lease, run jobs and reconcilers, and collect nodes' reports. `upgrading.py` raises the
+cluster version. The subpackages do the other work:
 
     tables/            creates, changes and deletes tables and indexes
     splits/            splits partitions

@@ -136,6 +136,20 @@ class StorageNodes:
         stub = self._stub(node)
         await self._call(lambda: stub.ConfigureGroup(request, timeout=CHANGE_TIMEOUT_S))
 
+    async def cluster_version(
+        self, node: NodeRow, adopt: int = 0
+    ) -> control_pb2.ClusterVersionResponse:
+        """Return the node's cluster version, once it has adopted `adopt`, and the older processes that it sees.
+
+        Raises:
+            NodeUnreachable: No answer, as from a node of 1.0.0rc2.
+        """
+        request, stub = control_pb2.ClusterVersionRequest(adopt=adopt), self._stub(node)
+        report: control_pb2.ClusterVersionResponse = await self._call(
+            lambda: stub.ClusterVersion(request, timeout=CALL_TIMEOUT_S)
+        )
+        return report
+
     async def report_transactions(
         self, node: NodeRow, group: int
     ) -> control_pb2.ReportTransactionsResponse:

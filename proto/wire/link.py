@@ -27,6 +27,7 @@ from typing import Protocol, TypeAlias, cast, runtime_checkable
 
 from msgspec.structs import replace
 
+from catalog.cluster_version import NEWEST
 from proto.wire.frames import FRAME_BYTES_MAX, BadFrame, FrameReader, encode_frames
 from proto.wire.messages import (
     PROTOCOL_VERSION,
@@ -165,7 +166,7 @@ class TcpLink(asyncio.Protocol):
     ) -> None:
         """Create. `on_refused` is called if the connection ends before both sides have said hello."""
         self._on_refused = on_refused
-        self._hello = replace(hello, release=RELEASE)
+        self._hello = replace(hello, release=RELEASE, newest=NEWEST)
         self._handler = handler
         self._loop = loop
         self._opened = loop.time()

@@ -14,6 +14,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Any, Final
 
+from catalog.cluster_version import SETTING, Version, version_in
 from catalog.row_kinds import Row, RowT
 from catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, SettingRow, StreamRow, TableRow
 from catalog.scaling.rows import ScalingRow
@@ -169,6 +170,15 @@ class CatalogView:
     def groups(self) -> Collection[PartitionRow]:
         """All partitions of all tables."""
         return self._groups.values()
+
+    @property
+    def cluster_version(self) -> int:
+        """The version that every process of the cluster knows (`catalog.cluster_version`)."""
+        return version_in(self.settings.get(SETTING))
+
+    def is_at_least(self, version: Version) -> bool:
+        """Whether every process of the cluster can read what came with this version."""
+        return self.cluster_version >= version
 
     def current_nodes(self) -> list[NodeRow]:
         """One row per node name: its newest disk. Sorted by name."""

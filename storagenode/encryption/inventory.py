@@ -64,7 +64,6 @@ FILES: Final = {
     "start.json": Stored(Protection.PLAIN, "addresses, and a count of starts"),
     "watermarks.json": Stored(Protection.PLAIN, "node ids, and numbers of log batches"),
     "time.json": Stored(Protection.PLAIN, "two times"),
-    "needs_release": Stored(Protection.PLAIN, "the name of a release"),
     "damaged": Stored(Protection.PLAIN, "why the disk is to be set aside"),
     "reason": Stored(Protection.PLAIN, "why the disk was set aside"),
     "failed": Stored(Protection.PLAIN, "an error of the disk"),

@@ -143,6 +143,13 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         await self._node.durable()
         return control_pb2.OpenReplicaResponse()
 
+    async def ClusterVersion(  # noqa: N802
+        self, request: control_pb2.ClusterVersionRequest, _context: Any
+    ) -> control_pb2.ClusterVersionResponse:
+        """Adopt a cluster version if one is named, and tell which processes are older than this node."""
+        self._peers.gate.raise_to(request.adopt)
+        return self._peers.gate.report()
+
     async def ConfigureGroup(  # noqa: N802
         self, request: control_pb2.ConfigureGroupRequest, context: Any
     ) -> control_pb2.ConfigureGroupResponse:

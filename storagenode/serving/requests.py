@@ -118,6 +118,8 @@ class Requests:
 
     def on_up(self, link: Link) -> None:
         """Accept the link of a router, an admin or a storage node."""
+        if not self._peers.gate.admits(link):
+            return
         if link.peer.acts_for and link.peer.role != CLIENT_ROLE:
             link.close("only a storage node may act for another role")
         elif link.peer.role == STORAGE_ROLE:
@@ -136,6 +138,7 @@ class Requests:
 
     def on_down(self, link: Link) -> None:
         """Handle the end of a link."""
+        self._peers.gate.forget(link)
         self._forwarding.forget(link)
         self._clients.pop(link, None)
         if link.peer.role == STORAGE_ROLE:

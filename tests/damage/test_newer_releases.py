@@ -5,11 +5,14 @@ import struct
 import subprocess
 import sys
 import zlib
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
+from catalog.cluster_version import NEWEST
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import (
     _HEADER_SIZE,
@@ -21,7 +24,7 @@ from datamodel.items.stored_items import (
 from proto.wire.feed_messages import FeedRecord
 from raft.group import NewerRelease
 from raft.node_log import SEGMENT_HEADER
-from storagenode.data_directory import needed_release
+from storagenode.data_directory import DataDirectory, needed_release
 from storagenode.feed.records import encode_feed_record
 from storagenode.replicas.log_entries import (
     DIGESTS_VERSION,
@@ -80,10 +83,17 @@ def newer_segment(path: Path) -> None:
     head = SEGMENT_HEADER.pack(b"quorlog3", number, 99, 0)[:-4]
     data = head + struct.pack("<I", zlib.crc32(head)) + b"of a form that nobody knows yet"
     (directory / f"{number:016d}.raftlog").write_bytes(data)
-    path.with_name("needs_release").write_text("7.1.0\n")
 
 
-@pytest.mark.parametrize("newer", [add_member, next_version, newer_peers, newer_segment])
+def newer_cluster_version(path: Path) -> None:
+    with closing(DataDirectory(path.parent)) as directory:
+        newer = {"cluster_version": NEWEST + 1, "needs_release": "7.1.0"}
+        directory.store_identity(replace(directory.identity(), **newer))
+
+
+@pytest.mark.parametrize(
+    "newer", [add_member, next_version, newer_peers, newer_segment, newer_cluster_version]
+)
 def test_a_node_does_not_start_on_data_of_a_newer_release(tmp_path: Path, newer):
     """It says so in one sentence, with the release that is needed if that is known. It was set aside as damaged."""
     unpack("b06e3d6", tmp_path, NAME)
@@ -94,7 +104,7 @@ def test_a_node_does_not_start_on_data_of_a_newer_release(tmp_path: Path, newer)
     assert code == EXIT_CONFIGURATION
     assert len(said) == 1
     assert "a newer release has written" in said[0]["message"]
-    assert ("7.1.0" in said[0]["message"]) == (newer in (next_version, newer_segment))
+    assert ("7.1.0" in said[0]["message"]) == (newer in (next_version, newer_cluster_version))
     assert contents(tmp_path) == before
 
 
@@ -109,9 +119,9 @@ def test_a_note_of_damage_by_a_newer_release_is_left_to_it(tmp_path: Path):
 
 def test_a_release_is_named_in_few_words(tmp_path: Path):
     assert needed_release(tmp_path) == ""
-    for text in ("1.2.3\n", "x" * 100, "a\nb", ""):
-        (tmp_path / "needs_release").write_text(text)
-        assert needed_release(tmp_path) == ("1.2.3" if text == "1.2.3\n" else "")
+    for text in ("1.2.3", "x" * 100, "a\nb", ""):
+        (tmp_path / "node.json").write_text(json.dumps({"needs_release": text}))
+        assert needed_release(tmp_path) == ("1.2.3" if text == "1.2.3" else "")
 
 
 def test_a_record_of_an_unknown_kind_in_the_log(tmp_path: Path):

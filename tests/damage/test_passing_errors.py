@@ -53,12 +53,11 @@ def test_every_entry_of_a_data_directory_meets_the_faults():
     patterns = (*IN_USE, *AT_A_START, *AT_ENCRYPTION, *BESIDE_AN_ABSENT_NODE, *NEVER_SYNCED)
     covered = {pattern.partition("/")[0].rstrip("*") for pattern in patterns}
     # Only a damaged node writes the first two, and the third is written before there is any data. The
-    # others are only read.
+    # last is only read.
     assert FILES.keys() - covered == {
         "damaged",
         "reason",
         ".gitignore",
-        "needs_release",
         "snapshots",
     }
     assert {2, 77, 78} == FINAL_STATUSES

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import msgspec
 
+from catalog.cluster_version import NEWEST
 from catalog.stored_rows import row_key
 from datamodel.items.stored_items import record_size
 from proto.wire.items import unpack_item
@@ -51,6 +52,7 @@ from storagenode.feed.consumers import Consumers
 from storagenode.feed.feed_state import FeedState, first_state
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.network.peers import Peers
+from storagenode.network.version_gate import VersionGate
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState, Split
@@ -338,7 +340,8 @@ class Host:
         self.wall = 1_000_000_000
         self.wanted = []
         self.consumers = recording()
-        peers = Peers("alone", None, (), None, GivenUpDisks("alone", MemoryEngine(), None))
+        given_up = GivenUpDisks("alone", MemoryEngine(), None)
+        peers = Peers("alone", None, (), None, given_up, VersionGate(NEWEST, None, float))
         searches = VectorSearches(
             self.engine, self.round, self.environment.now, asyncio.ensure_future, 1 << 30
         )

@@ -1,5 +1,7 @@
 """What the catalog and the cluster's status say about the checklist for production. Pure."""
 
+from collections.abc import Sequence
+
 from msgspec import Struct
 
 from admin.control.cluster_backups.subjects import (
@@ -13,6 +15,7 @@ from admin.control.cluster_backups.subjects import (
 from admin.control.monitoring.limits import Usage, usages
 from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.cluster_backups.rows import ClusterBackupRow
+from catalog.cluster_version import Version
 from catalog.strong_tables.troubles import Trouble
 from catalog.tables.system_tables import users_tables
 from datamodel.stored_times import is_in_future
@@ -57,6 +60,8 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         stretch_regions: The regions of the stretch cluster that this one is or uses; none without one.
         stretch_troubles: What is wrong with that cluster, or with strong tables.
         usages: How much of each cluster-wide limit is used.
+        cluster_version: The catalog's. An admin of 1.0.0rc2 sends neither this nor the next field.
+        version_waits_for: A sentence for each thing that keeps the version from rising.
     """
 
     is_healthy: bool = False
@@ -74,10 +79,15 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     stretch_regions: tuple[str, ...] = ()
     stretch_troubles: tuple[Trouble, ...] = ()
     usages: tuple[Usage, ...] = ()
+    cluster_version: int = Version.RC2
+    version_waits_for: tuple[str, ...] = ("the admin that was asked runs 1.0.0rc2",)
 
 
 def catalog_facts(
-    view: CatalogView, status: admin_pb2.ClusterStatusResponse, now_ms: int
+    view: CatalogView,
+    status: admin_pb2.ClusterStatusResponse,
+    now_ms: int,
+    version_waits_for: Sequence[str] = (),
 ) -> CatalogFacts:
     """Return the facts, from a view that is up to date."""
     backups = [each for each in subjects(view).values() if isinstance(each, ClusterBackupRow)]
@@ -124,4 +134,6 @@ def catalog_facts(
             Trouble(each.text, each.remedy, each.table_name) for each in status.stretch.troubles
         ),
         usages=usages(view),
+        cluster_version=view.cluster_version,
+        version_waits_for=tuple(version_waits_for),
     )

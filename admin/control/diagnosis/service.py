@@ -8,6 +8,9 @@ from msgspec import json
 
 from admin.control.diagnosis.catalog_facts import catalog_facts
 from admin.control.diagnosis.examination import Examination, examine_processes
+from admin.control.nodes import StorageNodes
+from admin.control.upgrading import fetch_reports, obstacles
+from catalog.cluster_version import NEWEST
 from catalog.rows import ADMIN_LEASE, SettingRow
 from proto import admin_pb2
 from runtime.archive.identity import noted_store
@@ -27,6 +30,7 @@ async def diagnose(
     request: admin_pb2.DiagnoseRequest,
     inspect: Callable[[float], Inspection],
     catalog: CatalogClient,
+    nodes: StorageNodes,
     fetch_status: Callable[[], Awaitable[admin_pb2.ClusterStatusResponse]],
 ) -> admin_pb2.DiagnoseResponse:
     """Examine every process and, if the catalog answers now, add what it says."""
@@ -41,7 +45,9 @@ async def diagnose(
     examination, is_up_to_date = await asyncio.gather(examine(), _is_up_to_date(catalog, timeout_s))
     if is_up_to_date:
         status, now_ms = await fetch_status(), int(inspection.platform.wall_clock() * 1000)
-        examination.catalog = catalog_facts(catalog.view, status, now_ms)
+        is_upgraded = catalog.view.is_at_least(NEWEST)
+        waits_for = [] if is_upgraded else obstacles(await fetch_reports(catalog.view, nodes))
+        examination.catalog = catalog_facts(catalog.view, status, now_ms, waits_for)
     else:
         examination.is_catalog_silent = True
     return admin_pb2.DiagnoseResponse(examination=json.encode(examination))

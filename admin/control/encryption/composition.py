@@ -13,9 +13,10 @@ from admin.control.encryption.kms_copies import KmsCopies
 from admin.control.encryption.new_materials import renew_materials
 from admin.control.encryption.node_keys import why_key_is_lacking
 from admin.control.encryption.reconciler import EncryptionReconciler
-from admin.control.encryption.states import disks_of, encryption_row, encryption_state
+from admin.control.encryption.states import encryption_row, encryption_state
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, Waits
+from admin.control.placing.drains import disks_of
 from catalog.access_rows import CLUSTER
 from catalog.kms.encryption_rows import EncryptionRow
 from catalog.rows import JobRow

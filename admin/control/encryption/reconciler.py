@@ -89,13 +89,13 @@ from admin.control.backups.store_prefix import StorePrefix
 from admin.control.encryption.catalog_copies import lagging_catalog_nodes
 from admin.control.encryption.key_checks import KeyChecks, KeyedTable, is_wrapped_by
 from admin.control.encryption.states import (
-    disks_of,
     encryption_row,
     encryption_state,
 )
 from admin.control.encryption.store_conversion import WHOLE_PREFIX, StoreConversion, Sweep
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
+from admin.control.placing.drains import disks_of
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.access_rows import KeyringRow

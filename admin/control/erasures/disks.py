@@ -3,9 +3,9 @@
 import asyncio
 from dataclasses import dataclass, field
 
-from admin.control.encryption.states import disks_of
 from admin.control.jobs import NotYet
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses
+from admin.control.placing.drains import disks_of
 from catalog.rows import NodeRow
 from runtime.cluster.catalog_view import CatalogView
 

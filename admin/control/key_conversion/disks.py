@@ -4,8 +4,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection
 
-from admin.control.encryption.states import disks_of
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses
+from admin.control.placing.drains import disks_of
 from admin.control.placing.space import Fullness, space_of
 from catalog.rows import NodeRow
 from runtime.cluster.catalog_view import CatalogView

@@ -17,10 +17,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
-from admin.control.placing.order_names import DRAIN
+from admin.control.placing.order_names import DRAIN, LEFT
 from admin.control.placing.placement import Candidate, replica_count
 from admin.control.placing.space import Fullness
-from catalog.rows import DRAINED_NODES, SettingRow
+from catalog.rows import DRAINED_NODES, NodeRow, SettingRow
 from runtime.cluster.catalog_view import CatalogView
 
 
@@ -36,6 +36,11 @@ def order_for(view: CatalogView, node_id: str) -> str:
     order = "" if row is None else _order(row, node_name(view, node_id), node_id)
     node = view.nodes.get(node_id)
     return order or (DRAIN if node is not None and is_outside(view, node.az) else "")
+
+
+def disks_of(view: CatalogView) -> list[NodeRow]:
+    """Return the disks that belong to the cluster."""
+    return [node for node in view.current_nodes() if order_for(view, node.node_id) != LEFT]
 
 
 def is_outside(view: CatalogView, zone: str) -> bool:

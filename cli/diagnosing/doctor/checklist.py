@@ -24,6 +24,7 @@ EXIT_UNCHECKED: Final = 3
 
 _CHECKS: Final[Mapping[str, Check]] = {
     "processes": cluster_checks.check_processes,
+    "version": cluster_checks.check_version,
     "partitions": cluster_checks.check_partitions,
     "zones": cluster_checks.check_zones,
     "machines": cluster_checks.check_machines,

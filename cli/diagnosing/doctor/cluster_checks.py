@@ -8,6 +8,8 @@ from typing import Final, TypeAlias
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination
 from admin.control.placing.placement import REPLICAS
+from admin.control.upgrading import UPGRADED_S_MIN
+from catalog.cluster_version import NEWEST
 from cli.client.tables import ITEMS_STATE_TABLE, STATE_TABLE
 from cli.diagnosing.doctor.process_checks import measured
 from cli.diagnosing.doctor.verdicts import (
@@ -235,6 +237,23 @@ def check_partitions(examination: Examination, _: Thresholds) -> Iterator[Verdic
     for note in facts.placement_notes if facts else ():
         yield Finding("", note, "Run storage nodes on more hosts, or in more zones.")
     yield Passed("each has its replicas and a leader")
+
+
+@_needs_catalog
+def check_version(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
+    """No upgrade is under way, so the cluster has all that its release offers."""
+    version = f"the cluster version is {facts.cluster_version:d}"
+    if facts.cluster_version < NEWEST and facts.version_waits_for:
+        yield Finding(
+            "",
+            f"{version}, so the upgrade has not ended, and can still be undone",
+            "Upgrade every process, and start or decommission the nodes that are down. "
+            f"{duration(UPGRADED_S_MIN)} later the version rises, and there is no way back.",
+            some(facts.version_waits_for, "; "),
+        )
+    elif facts.cluster_version < NEWEST:
+        yield Finding("", f"{version}, and is rising now", "Ask again in a few seconds.")
+    yield Passed(f"{version}, and older releases are refused")
 
 
 @_needs_catalog

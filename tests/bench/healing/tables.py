@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import uvloop
 
+from catalog.cluster_version import NEWEST
 from datamodel.items.global_indexes import index_entry_key
 from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
 from proto import control_pb2
@@ -145,11 +146,8 @@ def _items_of(
     host, _, port = address.rpartition(":")
     start, frames = partition.start, FrameReader()
     with socket.create_connection((host, int(port)), ANSWER_S) as link:
-        link.sendall(
-            *encode_frames(
-                [Hello(PROTOCOL_VERSION, "", "router", "bench", "bench", "az1", release=RELEASE)]
-            )
-        )
+        hello = Hello(PROTOCOL_VERSION, "", "router", "bench", "bench", "az1", release=RELEASE)
+        link.sendall(*encode_frames([msgspec.structs.replace(hello, newest=NEWEST)]))
         while True:
             link.sendall(*encode_frames([Query(1, partition.group, start, partition.end, False)]))
             page = None

@@ -10,6 +10,7 @@ import pytest
 import uvloop
 
 import quorate
+from catalog.cluster_version import NEWEST
 from proto.wire import link as link_module
 from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.link import LinkDialer, serve_links
@@ -19,7 +20,9 @@ from tests.support.waiting import until
 
 
 def hello(name: str, cluster: str = "c") -> Hello:
-    return Hello(1, cluster, "test", f"{name}.1", name, "az1", release=quorate.__version__)
+    return Hello(
+        1, cluster, "test", f"{name}.1", name, "az1", release=quorate.__version__, newest=NEWEST
+    )
 
 
 class Recorder:

@@ -36,7 +36,7 @@ def elsewhere(table=None, item_count=0, targets=()):
     description = b"" if table is None else msgspec.json.encode(row_item(table))
     targets = [msgspec.json.encode(target) for target in targets]
     return lambda _: DescribeTableResponse(
-        description=description, item_count=item_count, scalable_targets=targets, takes_secrets=True
+        description=description, item_count=item_count, scalable_targets=targets, cluster_version=2
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from catalog.cluster_version import NEWEST, raised
 from catalog.global_tables.key_secrets import keyed_id, with_secret_proposed
 from catalog.global_tables.legacy import new_global_table
 from catalog.global_tables.members import Event, Member, State
@@ -34,7 +35,7 @@ from proto.replication_pb2 import (
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import Reason, Refused, Write, Written, WrongPartition
 from router.regions.service import RegionService
-from runtime.cluster.catalog import update
+from runtime.cluster.catalog import insert, update
 from runtime.cluster.members import member_writes
 from tests.unit.admin.harness import TABLE, global_table
 from tests.unit.router.table_operations_harness import CREATE, away, elsewhere, run
@@ -222,23 +223,25 @@ def test_keys_of_another_secret_are_refused_unless_they_can_be_translated(
     run(scenario)
 
 
-def test_a_region_says_that_it_takes_secrets_since_1_0_0rc2_asks():
+def test_a_region_tells_its_cluster_version_also_as_1_0_0rc2_asks_for_it():
     async def scenario(router):
         service, asked = RegionService(router.services), DescribeTableRequest(table_name="orders")
-        assert (await service.DescribeTable(asked, Context())).takes_secrets
+        await router.catalog.write([insert(raised(None))])
+        answer = await service.DescribeTable(asked, Context())
+        assert (answer.cluster_version, answer.takes_secrets) == (NEWEST, True)
 
     run(scenario)
 
 
-def test_only_a_table_with_plain_keys_gets_a_replica_in_a_region_of_an_older_release():
+def test_a_region_gets_a_replica_only_from_1_0_0rc2_on():
     async def scenario(router):
-        await with_region(router, lambda _: DescribeTableResponse())
+        answer = DescribeTableResponse()
+        await with_region(router, lambda _: answer)
         create = updated(Create={"RegionName": THERE})
         refused = await router.fails("UpdateTable", **create)
         assert refused[1] == "ValidationException"
         assert f"Upgrade all processes of {THERE} first" in refused[2]
-        table = await router.catalog.fetch_table("orders")
-        await router.catalog.write([update(replace(keyed(table, b""), version=table.version + 1))])
+        answer.takes_secrets = True
         router.works = False
         await router.ok("UpdateTable", **create)
 

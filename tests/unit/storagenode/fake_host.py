@@ -2,12 +2,14 @@
 
 import asyncio
 
+from catalog.cluster_version import NEWEST
 from proto.wire.messages import Hello
 from raft.group import BLANK_INDEX
 from storagenode.data_directory import Peer
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.network.peers import Peers
+from storagenode.network.version_gate import VersionGate
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
 from tests.support.partition import FakeEnvironment, FakeGroup
@@ -88,8 +90,9 @@ async def at_once():
     """Stands for a log that is durable already."""
 
 
-def no_disks_given_up():
-    return GivenUpDisks("node-1", MemoryEngine(), None)
+def admitting_all():
+    """Return what makes `Peers` ignore no disk and refuse no process."""
+    return GivenUpDisks("node-1", MemoryEngine(), None), VersionGate(NEWEST, None, float)
 
 
 def make_peers(known=(), dialers=None):
@@ -100,7 +103,7 @@ def make_peers(known=(), dialers=None):
         made[address] = FakeDialer(address, handler)
         return made[address]
 
-    peers = Peers("node-1", dial, known, lambda book: saved.append(list(book)), no_disks_given_up())
+    peers = Peers("node-1", dial, known, lambda book: saved.append(list(book)), *admitting_all())
     peers.saved = saved
     return peers
 

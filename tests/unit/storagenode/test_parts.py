@@ -45,7 +45,7 @@ from storagenode.replicas.log_entries import (
 )
 from storagenode.replicas.request_memory import MEMORY_US, RESULT_BYTES_MAX, RequestMemory
 from tests.support.partition import MEMBERS, World, fresh_state, get, put
-from tests.unit.storagenode.fake_host import FakeHost, make_node, no_disks_given_up
+from tests.unit.storagenode.fake_host import FakeHost, admitting_all, make_node
 
 RESULT = [ActionResult(0, 5)]
 
@@ -491,7 +491,7 @@ def test_peers_that_cannot_be_stored_are_known_all_the_same():
     def no_space(book):
         raise OSError(errno.ENOSPC, "no space left on device")
 
-    peers = Peers("node-1", lambda *_: None, [], no_space, no_disks_given_up())
+    peers = Peers("node-1", lambda *_: None, [], no_space, *admitting_all())
     peers.learn([Peer("node-2", "n2", "az2", "h:2")])
     assert peers.find("node-2").address == "h:2"
 

@@ -20,9 +20,10 @@ from admin.control.encryption.account.deciding import (
 from admin.control.encryption.account.evidence import Evidence, StoreContents
 from admin.control.encryption.account.survey import StoreSurvey
 from admin.control.encryption.landmarks import landmarks
-from admin.control.encryption.states import disks_of, encryption_row
+from admin.control.encryption.states import encryption_row
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
+from admin.control.placing.drains import disks_of
 from catalog.access_rows import CLUSTER, KeyringRow
 from catalog.rows import CATALOG_GROUP, REGIONS, NodeRow
 from proto import replication_pb2, replication_pb2_grpc

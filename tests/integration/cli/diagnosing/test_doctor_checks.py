@@ -12,6 +12,7 @@ from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
 from admin.control.monitoring.limits import Usage
+from catalog.cluster_version import NEWEST
 from catalog.strong_tables.troubles import UNREACHABLE
 from cli.diagnosing import parser
 from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine
@@ -62,6 +63,7 @@ def sound():
             )
         )
     facts = CatalogFacts(
+        cluster_version=NEWEST,
         is_healthy=True,
         is_encrypted=True,
         is_encryption_complete=True,
@@ -156,6 +158,8 @@ FAULTS = [
     (catalog(tables=(replace(TABLE, has_recovery=False),)), "recovery", "", "is off"),
     (catalog(tables=(replace(TABLE, trouble="full"),)), "recovery", "", "no progress"),
     (catalog(tables=(replace(TABLE, unverified_s=3 * DAY_S),)), "recovery", "", "not verified"),
+    (catalog(cluster_version=1), "version", "", "can still be undone"),
+    (catalog(cluster_version=1, version_waits_for=()), "version", "", "is rising now"),
     (catalog(tables=(replace(TABLE, is_protected=False),)), "deletion-protection", "", "1 table"),
     (catalog(stretch_troubles=(UNREACHABLE,)), "strong-tables", "", "does not answer"),
     (catalog(usages=(Usage("backups", 16_000, 20_000),)), "limits", "", "16000 are used"),
@@ -175,7 +179,9 @@ def test_each_fault_is_one_finding_with_advice():
 def test_a_process_that_takes_no_questions_passes_nothing():
     diagnosis = judged(reports(0, error=NOT_INSPECTED, clock=None, measurements=None, listing=None))
     of_others = {"partitions", "zones", "redundancy", "https", "encryption", "backups", "recovery"}
-    of_nodes = set(CHECKS) - of_others - {"deletion-protection", "strong-tables", "limits"}
+    of_nodes = (
+        set(CHECKS) - of_others - {"deletion-protection", "strong-tables", "limits", "version"}
+    )
     assert states(diagnosis) == dict.fromkeys(of_nodes, "unchecked")
     assert diagnosis.exit_code == 3
 
@@ -224,7 +230,7 @@ def test_foreign_text_is_only_in_details_and_cannot_steer_a_terminal():
 def test_processes_with_the_same_finding_share_a_line():
     text = as_text(judged(*(measures(number, is_insecure=True) for number in (0, 3))))
     assert "n0, r3: it runs with --insecure\n" in text
-    assert text.endswith("20 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
+    assert text.endswith("21 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
 
 
 def test_a_node_times_a_few_peers_and_one_of_each_zone():

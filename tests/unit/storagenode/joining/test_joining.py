@@ -153,7 +153,7 @@ def test_a_blank_node_asks_around_until_it_knows(make):
     rig = make(node_id="n9.a")
     rig.joining.start()
     link = FakeLink("storagenode", "n2.a")
-    link.peer = Hello(1, "c", "storagenode", "n2.a", "n2", "az2", "h:2", "g:2", release="1.0.0")
+    link.peer = Hello(1, "c", "storagenode", "n2.a", "n2", "az2", "h:2", "g:2")
     rig.peers.on_up(link)
     rig.peers.on_messages(link, [Catalog(1, "c", list(REPLICAS), None, 7)])
     rig.host.make_durable()

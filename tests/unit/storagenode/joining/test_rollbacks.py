@@ -13,7 +13,7 @@ from storagenode.data_directory import WATERMARKS, DataDirectory, Peer, Watermar
 from storagenode.joining.rollback_rules import RUNS_MAX, Step, decide, has_gone_back, with_run
 from storagenode.joining.rollbacks import REPORT_AGE_S_MAX, Rollbacks
 from storagenode.network.peers import Peers
-from tests.unit.storagenode.fake_host import no_disks_given_up
+from tests.unit.storagenode.fake_host import admitting_all
 
 HISTORY = LogHistory(1, (("first", 10), ("second", 20)))
 BATCH = 30
@@ -85,7 +85,7 @@ def directory(tmp_path):
 
 
 def started(directory, cluster_id, now=lambda: 0.0):
-    peers = Peers("a.1", None, [Peer("b.1", "b", "az", "b:1")], None, no_disks_given_up())
+    peers = Peers("a.1", None, [Peer("b.1", "b", "az", "b:1")], None, *admitting_all())
     presence = SimpleNamespace(identity=SimpleNamespace(cluster_id=cluster_id))
     rollbacks = Rollbacks(presence, SimpleNamespace(now=now), peers, directory, None)
     rollbacks.start("run")
