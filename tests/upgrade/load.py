@@ -27,19 +27,13 @@ TOKEN_S = 500
 FAR_FUTURE = 9_999_999_999
 
 
-def _schema(partition: str, sort: str) -> list[dict[str, str]]:
-    return [
-        {"AttributeName": partition, "KeyType": "HASH"},
-        {"AttributeName": sort, "KeyType": "RANGE"},
-    ]
+def _schema(*keys: str) -> list[dict[str, str]]:
+    kinds = zip(keys, ("HASH", "RANGE"), strict=False)
+    return [{"AttributeName": name, "KeyType": kind} for name, kind in kinds]
 
 
-def _index(name: str, partition: str, sort: str) -> dict[str, Any]:
-    return {
-        "IndexName": name,
-        "KeySchema": _schema(partition, sort),
-        "Projection": {"ProjectionType": "ALL"},
-    }
+def _index(name: str, *keys: str) -> dict[str, Any]:
+    return {"IndexName": name, "KeySchema": _schema(*keys), "Projection": {"ProjectionType": "ALL"}}
 
 
 def create_table(client: Any, name: str, *index_keys: str, **members: Any) -> None:

@@ -9,7 +9,6 @@ import pytest
 
 from runtime.time_bounds import STOP_S
 from tests.cluster.harness import (
-    LocalCluster,
     are_together,
     data_directory,
     http_get,
@@ -31,16 +30,11 @@ OUTAGE_BYTES, LARGE_ITEM_BYTES = 200 << 20, 400_000
 
 
 class MixedCluster(UpgradedCluster):
-    """A cluster in which only the processes in `upgraded` come back with today's code."""
+    """A cluster in which only the processes that were upgraded come back with today's code."""
 
-    upgraded = frozenset()
-
-    def process(self, name):
-        return (UpgradedCluster if name in self.upgraded else LocalCluster).process(self, name)
-
-    def replace(self, name):
-        self.upgraded |= {name}
-        super().replace(name)
+    def start(self, timeout_s):
+        super().start(timeout_s)
+        self.gone_back = frozenset(each["name"] for each in self.processes())
 
     def copied_bytes(self, name):
         """Return the bytes of snapshots that a storage node has received since its start."""
@@ -115,7 +109,7 @@ class Upgrade:
     def upgrade(self, name):
         assert self._cluster.interpreter(name) != sys.executable
         self._cluster.terminate(name, STOP_S)
-        self._cluster.upgraded |= {name}
+        self._cluster.gone_back -= {name}
         self._cluster.restart(name)
 
     def compare(self, name, what):
@@ -124,7 +118,7 @@ class Upgrade:
         wait_until(lambda: is_whole(cluster, self._lost), STEP_S, what, every_s=1)
         cluster.wait_for_replicas()
         assert cluster.copied_bytes(name), f"{what}: the copy had ended before"
-        assert (cluster.interpreter(name) == sys.executable) == (name in cluster.upgraded)
+        assert (cluster.interpreter(name) == sys.executable) != (name in cluster.gone_back)
         status, output = scrub(cluster)
         assert status == 0, f"{what}: {output}"
         assert self._writer.failure is None, what

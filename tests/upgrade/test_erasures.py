@@ -6,6 +6,7 @@ Only commands and AWS's APIs are asked, so that nothing here depends on how an e
 import pytest
 
 from tests.cluster.harness import scrub, wait_until
+from tests.damage.old_data import _stream
 from tests.support import keyed_tables
 from tests.upgrade.load import _index
 from tests.upgrade.releases import FIRST_CANDIDATE, check_out, python_of
@@ -128,13 +129,9 @@ def check_cluster(cluster, name):
 
 def events_by_key(cluster, table):
     arn = cluster.api("dynamodb").describe_table(TableName=table)["Table"]["LatestStreamArn"]
-    streams, events = cluster.api("dynamodbstreams"), {}
-    for shard in streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]:
-        iterator = streams.get_shard_iterator(
-            StreamArn=arn, ShardId=shard["ShardId"], ShardIteratorType="TRIM_HORIZON"
-        )["ShardIterator"]
-        for each in streams.get_records(ShardIterator=iterator)["Records"]:
-            events.setdefault(each["dynamodb"]["Keys"]["pk"]["S"], []).append(each["eventName"])
+    events = {}
+    for each in _stream(cluster, arn):
+        events.setdefault(each["dynamodb"]["Keys"]["pk"]["S"], []).append(each["eventName"])
     return events
 
 

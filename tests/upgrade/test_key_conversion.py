@@ -16,7 +16,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 from tests.cluster.harness import CREDENTIALS, ROOT
 from tests.cluster.lineage import shards_of
 from tests.cluster.regions import quorate
+from tests.support.keyed_tables import keep_history
 from tests.support.stored_bytes import found, traces
+from tests.upgrade.load import _index, _schema
 from tests.upgrade.regions import A, B, Region, await_replicas, linked, until, upgrade_at_once
 from tests.upgrade.releases import FIRST_CANDIDATE, check_out
 from tests.upgrade.rolling import STEP_S
@@ -34,30 +36,15 @@ NUMBERS = count(1)
 COMMAND = "encryption", "convert-keys"
 
 
-def key_schema(*names):
-    return [
-        {"AttributeName": name, "KeyType": kind}
-        for name, kind in zip(names, ("HASH", "RANGE"), strict=False)
-    ]
-
-
-def index(name, *keys):
-    return {
-        "IndexName": name,
-        "KeySchema": key_schema(*keys),
-        "Projection": {"ProjectionType": "ALL"},
-    }
-
-
 def create(region):
     types = {"pk": "S", "sk": "S", "n": "N", "g": "S"}
     region.db.create_table(
         TableName=TABLE,
         BillingMode="PAY_PER_REQUEST",
-        KeySchema=key_schema("pk", "sk"),
+        KeySchema=_schema("pk", "sk"),
         AttributeDefinitions=[{"AttributeName": k, "AttributeType": v} for k, v in types.items()],
-        LocalSecondaryIndexes=[index("local", "pk", "n")],
-        GlobalSecondaryIndexes=[index("global", "g")],
+        LocalSecondaryIndexes=[_index("local", "pk", "n")],
+        GlobalSecondaryIndexes=[_index("global", "g")],
         StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"},
         Tags=[{"Key": "quorate:partitions", "Value": "2"}],
     )
@@ -230,9 +217,7 @@ def test_a_global_table_is_converted_under_writes_and_kills(tmp_path):
         create(a)
         a.update(TABLE, "Create", b)
         await_replicas(TABLE, a, b)
-        a.db.update_continuous_backups(
-            TableName=TABLE, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True}
-        )
+        keep_history(a.db, TABLE)
         history = defaultdict(list)
         writers = [Writer(region, KEYS[n::2], history) for n, region in enumerate(regions)]
         for writer in writers:

@@ -2,15 +2,13 @@
 
 import subprocess
 import sys
-from contextlib import ExitStack, closing
 
-import boto3
 import pytest
 
-from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
+from tests.cluster.harness import ROOT, wait_until
 from tests.support import keyed_tables
 from tests.upgrade.releases import FIRST_CANDIDATE, check_out, python_of
-from tests.upgrade.rolling import UpgradedCluster
+from tests.upgrade.samples import ONE_OF_EACH, serving
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -23,43 +21,29 @@ def succeeds(cluster, *arguments, python=sys.executable):
 
 
 def test_backups_from_before_and_after_the_upgrade_restore_elsewhere_without_a_flag(tmp_path):
-    source, store, key_file = tmp_path / "old", tmp_path / "store", tmp_path / "key"
-    check_out(FIRST_CANDIDATE, source)
-    key_file.touch(0o600)
-    key_file.write_text("k" * 44)
-    flags = f"--backup-store={store}", f"--master-key-file={key_file}", "--no-restart"
-    with ExitStack() as stack:
-        cluster = UpgradedCluster(tmp_path / "data", *flags, source=source)
-        stack.callback(cluster.stop)
-        cluster.start(180)
-        with closing(boto3.client("kms", endpoint_url=cluster.http, **CREDENTIALS)) as kms:
-            keyed_tables.create(
-                cluster.client(), TABLE, keyed_tables.under(kms.create_key()["KeyMetadata"]["Arn"])
-            )
-        cluster.client().update_continuous_backups(
-            TableName=TABLE, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True}
-        )
-        counts = {}
+    check_out(FIRST_CANDIDATE, source := tmp_path / "old")
+    data, store, counts = tmp_path / "data", tmp_path / "store", {}
+    flags = *ONE_OF_EACH, f"--backup-store={store}"
 
-        def back_up(name, python):
-            client = cluster.client()
-            client.put_item(TableName=TABLE, Item={"pk": {"S": name}})
-            counts[name] = client.scan(TableName=TABLE, ConsistentRead=True)["Count"]
-            assert succeeds(cluster, "backup", name, python=python)
+    def back_up(cluster, name, python):
+        client = cluster.api("dynamodb")
+        client.put_item(TableName=TABLE, Item={"pk": {"S": name}})
+        counts[name] = client.scan(TableName=TABLE, ConsistentRead=True)["Count"]
+        assert succeeds(cluster, "backup", name, python=python)
 
-        back_up("first", python_of(source))
-        back_up("before", python_of(source))
-        assert not (store / "store-identity").exists()
-        cluster.upgrade_at_once()
-        back_up("after", sys.executable)
-        assert len(list(store.glob("store-identity/*"))) == 1
-        assert succeeds(cluster, "backups", "verify")
-
-        new = LocalCluster(tmp_path / "new", *flags)
-        stack.callback(new.stop)
-        new.start(180)
-        wait_until(lambda: succeeds(new, "backups", "verify", "before"), 120, "the signing", 1)
-        cluster.stop()
+    with serving(data, *flags, source=source) as old:
+        key = old.api("kms").create_key()["KeyMetadata"]["Arn"]
+        keyed_tables.create(old.api("dynamodb"), TABLE, keyed_tables.under(key))
+        keyed_tables.keep_history(old.api("dynamodb"), TABLE)
+        back_up(old, "first", python_of(source))
+        back_up(old, "before", python_of(source))
+    assert not (store / "store-identity").exists()
+    with serving(tmp_path / "new", *flags) as new:
+        with serving(data, *flags) as upgraded:
+            back_up(upgraded, "after", sys.executable)
+            assert len(list(store.glob("store-identity/*"))) == 1
+            assert succeeds(upgraded, "backups", "verify")
+            wait_until(lambda: succeeds(new, "backups", "verify", "before"), 120, "the signing", 1)
         for name in ("before", "after"):
             table = f"--table={TABLE}", f"--backup={name}", f"--to={name}", "--kms-key=default"
             assert succeeds(new, "restore", *table)

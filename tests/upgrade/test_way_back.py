@@ -2,14 +2,14 @@
 
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import closing
 
 import boto3
 import pytest
 
 from tests.cluster.harness import CREDENTIALS, ROOT
 from tests.support import keyed_tables
-from tests.upgrade.regions import Region
+from tests.upgrade.regions import A, Region, linked
 from tests.upgrade.releases import PREVIOUS, check_out, python_of
 from tests.upgrade.rolling import ORDER
 from tests.upgrade.test_store import succeeds
@@ -31,7 +31,7 @@ def test_backups_of_each_stay_restore_after_going_back_and_after_the_next_upgrad
     (key_file := tmp_path / "key").touch(0o600)
     key_file.write_text("k" * 44)
     flags = f"--backup-store={tmp_path / 'store'}", f"--master-key-file={key_file}", "--routers=2"
-    cluster, old, counts = Region(tmp_path, "us-east-1", source, *flags), python_of(source), {}
+    cluster, old, counts = Region(tmp_path, A, source, *flags), python_of(source), {}
 
     def back_up(name, python):
         cluster.db.put_item(TableName="orders", Item={"pk": {"S": name}})
@@ -46,16 +46,11 @@ def test_backups_of_each_stay_restore_after_going_back_and_after_the_next_upgrad
             assert succeeds(cluster, "restore", *table, python=python)
             assert cluster.db.scan(TableName=to, ConsistentRead=True)["Count"] == count
 
-    with ExitStack() as stack:
-        stack.callback(cluster.stop)
-        cluster.start()
+    with linked(cluster):
         with closing(boto3.client("kms", endpoint_url=cluster.http, **CREDENTIALS)) as kms:
             key = kms.create_key()["KeyMetadata"]["Arn"]
         keyed_tables.create(cluster.db, "orders", keyed_tables.under(key))
-        cluster.db.update_continuous_backups(
-            TableName="orders",
-            PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True},
-        )
+        keyed_tables.keep_history(cluster.db, "orders")
         # The last router stays, so the cluster version cannot rise.
         *names, _ = (each["name"] for role in ORDER for each in cluster.processes(role))
         for name in names:
