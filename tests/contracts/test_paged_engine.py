@@ -5,7 +5,7 @@ import random
 import pytest
 
 from storagenode.engines import paged_engine
-from storagenode.engines.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine
 
 
 @pytest.mark.parametrize("seed", range(5))

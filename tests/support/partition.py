@@ -47,7 +47,6 @@ from raft.membership import why_not
 from runtime.cluster.catalog_view import CatalogView
 from storagenode.engines.cold_reads.waits import DiskWaits
 from storagenode.engines.engine import data_range
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.feed.consumers import Consumers
 from storagenode.feed.feed_state import FeedState, first_state
 from storagenode.network.given_up import GivenUpDisks
@@ -68,6 +67,7 @@ from storagenode.throughput.table_shares import TableShares
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.regions.sender import RegionSender
 from storagenode.workers.streams.retention import StreamRetention
+from tests.support.memory_engine import MemoryEngine
 
 ABSENT = "attribute_not_exists(pk)"
 PRESENT = "attribute_exists(pk)"

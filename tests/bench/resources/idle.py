@@ -20,7 +20,6 @@ from prometheus_client import CollectorRegistry
 
 from runtime.cluster.catalog_view import CatalogView
 from runtime.process.observability import serve_metrics
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.main import GC_THRESHOLDS
 from storagenode.monitoring.metrics import MeasuredLog, NodeCollector
 from storagenode.replicas.checkpoints import Checkpoints
@@ -28,6 +27,7 @@ from storagenode.workers.regions.measures import RegionCollector
 from tests.bench.frame import cluster_of, cpu_seconds, create
 from tests.cluster.harness import LocalCluster
 from tests.cluster.workload import WireClient
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, fresh_state
 from tests.unit.storagenode.fake_host import FakeHost, make_node
 from tests.unit.storagenode.test_parts import InstantLog

@@ -27,11 +27,11 @@ from storagenode.engines.engine import (
     WouldBlock,
     group_key,
 )
-from storagenode.engines.memory_engine import MemoryEngine
 from tests.simulation.blobs.files import BlobFiles
 from tests.simulation.blobs.loop import SimulatedLoop
 from tests.simulation.clusters.disk import Store
 from tests.simulation.options import Violation
+from tests.support.memory_engine import MemoryEngine
 
 KEYS = [DATA + bytes([n]) for n in range(60)]
 ALL = (DATA, DATA + b"\xff")

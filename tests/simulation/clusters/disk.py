@@ -32,13 +32,13 @@ from storagenode.engines.engine import (
     Mutation,
     data_range,
 )
-from storagenode.engines.memory_engine import MemoryCursor, MemoryEngine, MemoryView
 from storagenode.engines.write_budget import RECORD_BYTES, Backlog
 from tests.simulation.blobs.files import BlobFiles
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import Process
 from tests.simulation.raft.disk import ZEROS, torn
 from tests.simulation.raft.held import damage
+from tests.support.memory_engine import MemoryCursor, MemoryEngine, MemoryView
 
 EXIT_DISK = 74
 

@@ -5,7 +5,6 @@ from functools import partial
 from catalog.rows import CATALOG_GROUP
 from datamodel.items.stored_items import open_record, pack_record, record_size, record_timestamp
 from storagenode.engines.engine import DATA
-from storagenode.engines.memory_engine import MemoryEngine
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.drains import Drains
@@ -14,6 +13,7 @@ from tests.simulation.healing.space import LOG_SLACK_BYTES
 from tests.simulation.healing.states import records_of
 from tests.simulation.healing.writers import COLD_ITEMS, RESTING
 from tests.simulation.parts import attempt, spawn, wait
+from tests.support.memory_engine import MemoryEngine
 from tests.support.stored_bytes import record_log_index
 
 PATIENCE_S = 60.0

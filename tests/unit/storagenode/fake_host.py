@@ -6,12 +6,12 @@ from catalog.cluster_version import NEWEST
 from proto.wire.messages import Hello
 from raft.group import BLANK_INDEX
 from storagenode.data_directory import Peer
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.network.peers import Peers
 from storagenode.network.version_gate import VersionGate
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import FakeEnvironment, FakeGroup
 
 OWN = Hello(1, "cluster", "storagenode", "node-1", "n1", "az1", "127.0.0.1:1", "127.0.0.1:11")

@@ -8,11 +8,11 @@ from proto.wire.feed_messages import StreamRule, TableRules
 from storagenode.attention.changes import Changes
 from storagenode.engines.bulk_reads import PacedReads
 from storagenode.engines.bulk_writes import write_paced
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.leading.leadership import BATCH_READ_BYTES_MAX
 from storagenode.replicas.leftovers import STEPS_PER_ROUND_MAX, Leftovers
 from storagenode.replicas.log_entries import decode_entry
 from storagenode.workers.streams import retention, trimming
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import World, delete, put
 from tests.unit.storagenode.feed.test_consumers import Trimming
 

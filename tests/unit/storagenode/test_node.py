@@ -25,7 +25,6 @@ from proto.wire.route_messages import AskLeaders, Leaders
 from raft.group import Configuration, GroupId, LogIndex, Member, NodeId, RecoveredGroup, ReplicaId
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import APPLIED, CLOSED, DATA, REMOVING, group_key
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.network.forwarding import Forwarding
 from storagenode.node import ReplicaRefused
 from storagenode.replicas.log_entries import AppliedState, encode_applied, encode_state
@@ -33,6 +32,7 @@ from storagenode.serving.requests import REPLICA_REQUESTS, Requests
 from storagenode.snapshots.snapshots import BadSnapshot
 from storagenode.throughput.disk_reserve import DiskReserve
 from storagenode.throughput.partition_limits import PartitionLimits
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, FakeLink, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
 

@@ -24,7 +24,6 @@ from storagenode.data_directory import (
     Peer,
 )
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.main import parse_flags
 from storagenode.monitoring.metrics import MeasuredLog, NodeCollector
 from storagenode.network.peers import Peers
@@ -44,6 +43,7 @@ from storagenode.replicas.log_entries import (
     encode_state,
 )
 from storagenode.replicas.request_memory import MEMORY_US, RESULT_BYTES_MAX, RequestMemory
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, World, fresh_state, get, put
 from tests.unit.storagenode.fake_host import FakeHost, admitting_all, make_node
 

@@ -8,11 +8,11 @@ from admin.control.backups import cuts
 from catalog.backups.rows import RestoreRow
 from datamodel.items.key_encoding import index_of_key
 from storagenode.engines.engine import data_range
-from storagenode.engines.memory_engine import MemoryEngine
 from tests.simulation.clusters.copies import put
 from tests.simulation.groups.recovery.operator import Operator, lose_and_recover
 from tests.simulation.groups.recovery.scenes import await_whole, view_of
 from tests.simulation.scenes.clocks.site import TABLE, shop
+from tests.support.memory_engine import MemoryEngine
 
 
 def damage_and_recover(site, *, of_index=False):

@@ -10,9 +10,9 @@ from proto import control_pb2
 from proto.wire.messages import Get, Write
 from proto.wire.transaction_messages import GetTogether
 from storagenode.data_directory import Peer
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.serving import reports
 from storagenode.serving.reports import Reports
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, FakeLink, fresh_state, put
 from tests.unit.storagenode.fake_host import OWN, FakeHost, make_node, make_peers
 

@@ -17,9 +17,9 @@ from storagenode.encryption.cipher import NODE_MARK
 from storagenode.encryption.disk_keys import DiskKeys, MasterKeyMissing
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import DATA, token_generations, token_key
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.state_ranges import check_state_record
 from storagenode.transactions.transaction_state import token_record
+from tests.support.memory_engine import MemoryEngine
 
 OLD, NEW = MasterKey.from_text("old"), MasterKey.from_text("new")
 KEYED, OTHER = (DATA + table_range(table_id)[0] + b"item" for table_id in (300, 301))

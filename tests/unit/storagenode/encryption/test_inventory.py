@@ -14,8 +14,8 @@ from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.encryption.inventory import FILES, KEY_KINDS, Protection
 from storagenode.engines import engine
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.opening import BLOBS
+from tests.support.memory_engine import MemoryEngine
 
 VALUE = b"MARKED-VALUE"
 

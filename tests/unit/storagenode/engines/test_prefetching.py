@@ -8,8 +8,8 @@ import pytest
 from storagenode.engines.blobs import views
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.formats import MARK, REFERENCE
-from storagenode.engines.memory_engine import MemoryEngine
 from tests.simulation.blobs.files import BlobFiles
+from tests.support.memory_engine import MemoryEngine
 
 
 class ColdFiles(BlobFiles):

@@ -10,7 +10,6 @@ from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import SnapshotExpired
 from storagenode.engines.leveldb_engine import LevelEngine
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.snapshot_bounds import (
     FULL_S_MAX,
     PINNED_BYTES_MIN,
@@ -18,6 +17,7 @@ from storagenode.engines.snapshot_bounds import (
     ExpiringSnapshot,
 )
 from storagenode.replicas.reads.lagging import LaggingView
+from tests.support.memory_engine import MemoryEngine
 
 GB = 1 << 30
 

@@ -9,8 +9,8 @@ import pytest
 from storagenode.engines import stop_keys
 from storagenode.engines.bulk_writes import STEP_BYTES, deletion_steps, write_paced
 from storagenode.engines.leveldb_engine import LevelEngine
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.stop_keys import SPACING, STOP_VALUE, thinned
+from tests.support.memory_engine import MemoryEngine
 
 KEYS = 4_000
 ALL = (b"", b"\xff")

@@ -14,8 +14,8 @@ from storagenode.engines.blobs import engine, mover, write_buffer
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.blobs.write_buffer import WriteBuffer
 from storagenode.engines.engine import DATA, EngineDamage, EngineFailure, Maintenance
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.opening import open_engine
+from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import until
 
 ALL = (DATA, DATA + b"\xff")

@@ -6,10 +6,10 @@ from proto.wire.messages import Catalog, Hello
 from proto.wire.places import ReplicaAddress
 from storagenode.data_directory import Identity
 from storagenode.engines.engine import CLOSED, group_key
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.joining.bootstrap import Belong, InitialNode
 from storagenode.joining.joining import Joining
 from storagenode.joining.presence import Presence
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import FakeLink
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
 

@@ -8,12 +8,12 @@ from msgspec import msgpack
 from raft.group import GroupId, LogIndex, RecoveredGroup, ReplicaId, Role, Term
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import APPLIED, DATA, feed_key, group_key
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.repair import scrubbing
 from storagenode.repair.scrub_pace import MEASURED_BYTES, ScrubPace
 from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber, Verdict
 from storagenode.replicas.log_entries import AppliedState, encode_applied, encode_state
 from tests.support.expiring import expire_after
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, FakeLink, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
 

@@ -2,7 +2,7 @@
 
 from proto.wire.messages import Query
 from storagenode.engines.engine import DATA, WouldBlock
-from storagenode.engines.memory_engine import MemoryCursor, MemoryEngine
+from tests.support.memory_engine import MemoryCursor, MemoryEngine
 from tests.support.partition import World, get, put
 
 READ_S = 0.002

@@ -16,9 +16,9 @@ from datamodel.items.key_encoding import (
 from datamodel.items.stored_items import pack_record
 from proto.wire.messages import Query
 from storagenode.engines.engine import DATA
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.reads import index_pages
 from storagenode.replicas.reads.index_pages import IndexPageScan
+from tests.support.memory_engine import MemoryEngine
 
 SCHEMA = KeySchema("pk", "S", "sk", "S")
 INDEX = KeySchema("pk", "S", "n", "N")

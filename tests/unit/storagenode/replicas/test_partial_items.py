@@ -31,10 +31,10 @@ from datamodel.limits import ITEM_SIZE_BYTES_MAX
 from proto.wire.messages import CHECK, UPDATE, Action, Query
 from router.items.projections import project
 from storagenode.engines.engine import DATA
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.evaluation import Effect, evaluate
 from storagenode.replicas.reads.query_pages import PageScan
 from storagenode.workers.global_indexes.entry_digests import item_key_reader
+from tests.support.memory_engine import MemoryEngine
 
 NAMES = [
     *(

@@ -15,7 +15,6 @@ from proto.wire.places import Child
 from proto.wire.transaction_messages import CHANGING, GetTogether
 from raft.group import GroupId
 from storagenode.attention.changes import Changes
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.middle_keys import middle_key
 from storagenode.feed.feed_state import FeedState, divided, first_state, remembered
 from storagenode.repair import recounting
@@ -25,6 +24,7 @@ from storagenode.replicas.splits import HOLD_S, POLL_S
 from storagenode.serving import splitting
 from storagenode.serving.splitting import SETTLE_S, Indivisible, SplitDeferred, Splitter
 from tests.support.expiring import expire_after
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import World, delete, fresh_state, item, put, read
 
 REPLICAS = [(1, "node-1"), (2, "node-2"), (3, "node-3")]

@@ -14,7 +14,7 @@ from runtime import system
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import CLOSED, COPYING, INSTALLING, group_key
-from storagenode.engines.memory_engine import MemoryEngine
+from tests.support.memory_engine import MemoryEngine
 from tests.unit.storagenode.snapshots.test_snapshots import Journal
 from tests.unit.storagenode.snapshots.transfers import (
     Transfers,

@@ -16,7 +16,6 @@ from raft.group import GroupId, ReplicaId, Role
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import DATA, INSTALLING, REMOVING, SPARE, group_key
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.node import ReplicaRefused
 from storagenode.repair.recovery import NotRecoverable, Recovery, Survivor
 from storagenode.replicas.log_entries import Split
@@ -24,6 +23,7 @@ from storagenode.serving.control_service import ControlService
 from storagenode.serving.recovery_service import OVERWRITTEN, _held
 from storagenode.snapshots import installing, snapshots, spare_ranges
 from storagenode.snapshots.copies import RETRY_S
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, FakeLink, delete, fresh_state, put
 from tests.unit.storagenode.fake_host import OWN, FakeHost, make_node
 from tests.unit.storagenode.snapshots.transfers import (

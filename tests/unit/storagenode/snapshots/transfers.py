@@ -15,12 +15,12 @@ from storagenode.data_directory import Peer
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import APPLIED, COPYING, INSTALLING
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.migrations.steps import migrate_engine
 from storagenode.replicas.log_entries import encode_state
 from storagenode.serving.control_service import ControlService
 from storagenode.snapshots.snapshot_receiving import SnapshotReceiver
 from storagenode.snapshots.snapshot_sending import SnapshotSender
+from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, World, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
 
