@@ -70,8 +70,8 @@ class StorageNodes:
         self.change_counts: Counter[ReportChange] = Counter()
         self._open_channel = open_channel
         self._known: dict[str, KnownReplicas] = {}  # by the node's name
-        self._channels: dict[tuple[str, channels.Options], grpc.aio.Channel] = {}
-        self._stubs: dict[tuple[str, channels.Options], control_pb2_grpc.StorageControlStub] = {}
+        self._channels: dict[str, grpc.aio.Channel] = {}  # by address
+        self._stubs: dict[str, control_pb2_grpc.StorageControlStub] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
         self._long_reports = asyncio.Lock()
         self._timeouts = StatusTimeouts(replicas_per_node)
@@ -310,7 +310,7 @@ class StorageNodes:
         Raises:
             NodeUnreachable: Nothing was compared, or the node did not answer.
         """
-        stub = self._stub(node, channels.LONG_CALLS)
+        stub = self._stub(node)
         try:
             answer: control_pb2.ScrubResponse = await stub.Scrub(
                 control_pb2.ScrubRequest(group=group), timeout=SCRUB_TIMEOUT_S
@@ -332,8 +332,7 @@ class StorageNodes:
         Raises:
             NodeUnreachable: Nothing was compared, or the node did not answer.
         """
-        # Nodes that can recover accept frequent pings, so a machine that dies does not stall the job for minutes.
-        stub = self._stub(node, () if after_recovery else channels.LONG_CALLS)
+        stub = self._stub(node)
         try:
             answer: control_pb2.ScrubIndexesResponse = await stub.ScrubIndexes(
                 control_pb2.ScrubIndexesRequest(
@@ -380,7 +379,7 @@ class StorageNodes:
 
     def _keys_stub(self, node: NodeRow) -> control_pb2_grpc.StorageKeysStub:
         self._stub(node)  # opens the channel
-        return control_pb2_grpc.StorageKeysStub(self._channels[node.grpc, ()])  # type: ignore[no-untyped-call]
+        return control_pb2_grpc.StorageKeysStub(self._channels[node.grpc])  # type: ignore[no-untyped-call]
 
     async def close(self) -> None:
         """Close all channels."""
@@ -389,16 +388,13 @@ class StorageNodes:
         self._timeouts.close()
         await asyncio.gather(*(channel.close() for channel in left.values()))
 
-    def _stub(
-        self, node: NodeRow, options: channels.Options = ()
-    ) -> control_pb2_grpc.StorageControlStub:
+    def _stub(self, node: NodeRow) -> control_pb2_grpc.StorageControlStub:
         if not node.grpc:
             raise NodeUnreachable(f"{node.node_id} has not registered yet")
-        place = node.grpc, options
-        if place not in self._stubs:
-            channel = self._channels[place] = self._open_channel(node.grpc, options=options)
-            self._stubs[place] = control_pb2_grpc.StorageControlStub(channel)  # type: ignore[no-untyped-call]
-        return self._stubs[place]
+        if node.grpc not in self._stubs:
+            channel = self._channels[node.grpc] = self._open_channel(node.grpc)
+            self._stubs[node.grpc] = control_pb2_grpc.StorageControlStub(channel)  # type: ignore[no-untyped-call]
+        return self._stubs[node.grpc]
 
     async def _call(self, begin: Callable[[], Awaitable[Answer]]) -> Answer:
         async with self._slots:

@@ -8,7 +8,6 @@ import msgspec
 
 from admin.control.jobs import NotYet
 from catalog.global_tables.watching import held_beat
-from catalog.migrations.m4_peers import UPGRADE_ADVICE
 from catalog.rows import REGIONS, TableRow
 from catalog.stored_rows import parse_row
 from catalog.tables.table_descriptions import TableDescription
@@ -28,9 +27,7 @@ class CallFailed(NotYet):
 
     def __init__(self, region: str, error: grpc.aio.AioRpcError) -> None:
         self.code = error.code()
-        is_unknown = self.code is grpc.StatusCode.UNIMPLEMENTED
-        details = UPGRADE_ADVICE if is_unknown else error.details()
-        super().__init__(f"{region}: {self.code.name}: {details}")
+        super().__init__(f"{region}: {self.code.name}: {error.details()}")
 
 
 class Peers:

@@ -101,11 +101,6 @@ def left_behind(source: Mapping[str, Any], target: Mapping[str, Any]) -> list[st
     return [each for each in features(source) if each not in arrived]
 
 
-def is_eventual_replica(table: Members) -> bool:
-    """Return whether a description is of a global table in which other regions take writes of their own."""
-    return bool(table.get("Replicas")) and table.get("MultiRegionConsistency") != "STRONG"
-
-
 def are_replicas(one: Members, other: Members) -> bool:
     """Return whether two descriptions are of one global table, in two of its regions."""
     arns = [each.get("TableArn", "").split(":") for each in (one, other)]

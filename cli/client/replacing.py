@@ -18,8 +18,6 @@ from datamodel.items.items import Item
 
 ABSENT: Final = ""
 """The digest of an item that does not exist."""
-UPGRADE_WAIT_S: Final = 5.0
-"""How long a write is repeated while processes do not know digests. The next attempt may reach a newer one."""
 
 
 class RulesChanged(CommandFailed):
@@ -95,25 +93,21 @@ def try_to_replace(
     headers = {DIGEST_HEADER: expected} if expected else {}
     if rules_version:
         headers[RULES_HEADER] = str(rules_version)
-    pauses = endpoint.with_retries(UPGRADE_WAIT_S).pauses()
-    while True:
-        try:
-            answer = endpoint.call(operation, request, headers=headers, on_doubt=on_doubt)
-        except Refused as refusal:
-            if refusal.code == "ConditionalCheckFailedException":
-                found = msgspec.json.decode(refusal.body, type=_Failure).item
-                if digest_or_absent(found) != expected:
-                    return Attempt(False, found)
-            elif RULES_CHANGED in refusal.reason:
-                raise RulesChanged(
-                    f"the settings of {table} have changed, or an erasure has begun, since its past was read."
-                    " Run the command again"
-                ) from refusal
-            elif "Invalid ConditionExpression" not in refusal.reason:
-                raise
-        else:
-            return Attempt(True, units=answer.get("ConsumedCapacity", {}).get("CapacityUnits", 0))
-        pauses.wait(
-            f"{endpoint.url} cannot compare whole items: it must be Quorate,"
-            f" and proxies must pass on the header {DIGEST_HEADER}"
-        )
+    try:
+        answer = endpoint.call(operation, request, headers=headers, on_doubt=on_doubt)
+    except Refused as refusal:
+        if refusal.code == "ConditionalCheckFailedException":
+            found = msgspec.json.decode(refusal.body, type=_Failure).item
+            if digest_or_absent(found) != expected:
+                return Attempt(False, found)
+            raise CommandFailed(
+                f"{endpoint.url} cannot compare whole items: it must be Quorate,"
+                f" and proxies must pass on the header {DIGEST_HEADER}"
+            ) from refusal
+        if RULES_CHANGED in refusal.reason:
+            raise RulesChanged(
+                f"the settings of {table} have changed, or an erasure has begun, since its past was read."
+                " Run the command again"
+            ) from refusal
+        raise
+    return Attempt(True, units=answer.get("ConsumedCapacity", {}).get("CapacityUnits", 0))

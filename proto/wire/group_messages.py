@@ -1,6 +1,6 @@
 """What the three storage nodes of a shared group say to each other beside Raft (`storagenode.groups`).
 
-Parts of `proto.wire.messages`, whose rules hold here. Only peers with `features.SHARED_GROUPS` are sent them.
+Parts of `proto.wire.messages`, whose rules hold here.
 """
 
 import msgspec

@@ -69,8 +69,7 @@ NOT_WHOLE: Final = b"not done in full"
 """Stands in the place of a digest, for a transaction that must never be reported as done."""
 
 TOKEN_CHECK: Final = b'{"":0}'
-"""The body of the one action, a CHECK, with which a token partition takes part. No item or key is like it. Storage
-nodes before 0.13 take the action for an ordinary check, and remember nothing."""
+"""The body of the one action, a CHECK, with which a token partition takes part. No item or key is like it."""
 
 
 class Participant(msgspec.Struct, array_like=True, gc=False, frozen=True):

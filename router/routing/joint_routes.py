@@ -7,7 +7,6 @@ node decides. A wrong guess costs one exchange without a log entry.
 from collections.abc import Sequence
 from typing import Final
 
-from proto.wire import features
 from proto.wire.messages import Refused, Written
 from runtime.cluster.client import ClusterClient
 
@@ -24,7 +23,7 @@ class JointRoutes:
         self._apart: dict[tuple[int, ...], float] = {}
 
     def is_worth_trying(self, client: ClusterClient, groups: tuple[int, ...]) -> bool:
-        """Whether these partitions have the same nodes and the same leader, and the nodes know the step JOINT."""
+        """Whether these partitions have the same nodes and the same leader, to which a link has been up."""
         first = client.route(groups[0])
         if first is None or first.leader is None or first.leader.features is None:
             return False
@@ -36,10 +35,6 @@ class JointRoutes:
                 or route.leader is not first.leader
                 or route.by_node_id.keys() != nodes
             ):
-                return False
-        # A retry may go to any of them, and one that does not know the step would close its link.
-        for node in first.nodes:
-            if node.features is not None and not node.features & features.JOINT_TRANSACTIONS:
                 return False
         if len(nodes) < 2:
             return False

@@ -58,7 +58,6 @@ class Process:
         error: Why it cannot be asked; empty if it can.
         node_id: The id in its hello.
         host: The machine that a storage node names.
-        features: The bits in the hello of a router or an admin.
     """
 
     role: str
@@ -68,7 +67,6 @@ class Process:
     error: str = ""
     node_id: str = ""
     host: str = ""
-    features: int = 0
 
 
 class NodeLine:
@@ -310,15 +308,7 @@ async def read_clock(ask: Callable[[str], Awaitable[bytes]], platform: Platform)
 
 def _process_of(contact: Contact) -> Process:
     error = "" if contact.role == STORAGE or contact.features & INSPECTIONS else NOT_INSPECTED
-    return Process(
-        contact.role,
-        contact.name,
-        contact.az,
-        contact.address,
-        error,
-        contact.node_id,
-        features=contact.features,
-    )
+    return Process(contact.role, contact.name, contact.az, contact.address, error, contact.node_id)
 
 
 def _name_silent_seeds(nodes: dict[str, Process], named: Mapping[str, Contact]) -> None:

@@ -46,7 +46,7 @@ OWN_CONNECTION: Final = (("grpc.use_local_subchannel_pool", 1),)
 LARGE_ANSWERS: Final = (("grpc.max_receive_message_length", 1 << 30),)
 """Options for calls whose answers have all partitions, with some 400 bytes for each."""
 LONG_CALLS: Final = (("grpc.keepalive_time_ms", 330_000),)
-"""Options for calls that wait for minutes. Servers of releases up to 0.1 hang up on more frequent pings."""
+"""Options for a command's calls that last minutes, which a short silence of the admin must not end."""
 
 
 def open_channel(address: str, options: Options = ()) -> grpc.aio.Channel:

@@ -63,7 +63,7 @@ class Grouping:
             now: Monotonic clock.
             shared: The node's shared groups that are awake.
             want: Finds, wakes or creates the shared group of these nodes in a slot.
-            can_share: Whether the others of these nodes can be reached and take part in shared groups.
+            can_share: Whether the others of these nodes can be reached.
             cpu_seconds: Returns for how long the node has been busy.
         """
         self.cpu_seconds = cpu_seconds

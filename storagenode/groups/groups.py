@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Set
 from dataclasses import dataclass
 from typing import Final
 
-from proto.wire import features
 from proto.wire.group_messages import ManifestAt, Standing
 from raft.group import (
     SENTINEL_INDEX,
@@ -291,8 +290,7 @@ class Groups:
         return False
 
     def _can_share(self, nodes: tuple[str, ...]) -> bool:
-        others = [node for node in nodes if node != self._node_id()]
-        return all(self._peers.features_of(node) & features.SHARED_GROUPS for node in others)
+        return all(node == self._node_id() or self._peers.reachable(node) for node in nodes)
 
     def _want(self, nodes: tuple[str, ...], slot: int) -> SharedGroup:
         """Return the group that a partition is about to move into, and have the other members wake theirs."""
@@ -447,5 +445,4 @@ class Groups:
         if is_changing or now - watch.told_at >= RETELL_S:
             watch.told, watch.told_at = standing, now
             for node in shared.nodes:
-                if self._peers.features_of(node) & features.SHARED_GROUPS:
-                    self._peers.tell(node, standing)
+                self._peers.tell(node, standing)

@@ -528,7 +528,7 @@ class GrpcEntryDigests:
 
     async def __call__(self, address: str, request: control_pb2.EntryDigestsRequest) -> Chunks:
         """See `comparing.Ask`."""
-        async with self._open_channel(address, options=channels.LONG_CALLS) as channel:
+        async with self._open_channel(address) as channel:
             stub = control_pb2_grpc.StorageControlStub(channel)  # type: ignore[no-untyped-call]
             try:
                 async for chunk in stub.EntryDigests(request, timeout=COMPARISON_S_MAX):

@@ -23,7 +23,7 @@ VECTOR_SHARE_MAX: Final = 0.25
 """The share of a node's memory for vectors at which a partition of a vector index splits.
 
 Smaller parts would fill the nodes more evenly, but each adds to the work of a search. A quarter also leaves time
-for the split, and fits on nodes before 0.11, which need up to four times the memory.
+for the split.
 """
 
 Reason: TypeAlias = Literal["size", "vectors", "reads", "writes", "throughput"]

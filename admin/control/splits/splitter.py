@@ -38,7 +38,6 @@ from datamodel.items.vectors import row_bytes
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
-from runtime.settings.general import VECTOR_MEMORY_MB
 
 log = logging.getLogger(__name__)
 
@@ -127,9 +126,7 @@ def _vector_share(
 ) -> float:
     if status is None or status.item_count < VECTORS_MIN or not isinstance(report, Report):
         return 0.0
-    # Nodes before 0.11 do not report their budget.
-    bytes_max: int = report.vector_bytes_max or VECTOR_MEMORY_MB.default << 20
-    return vector_bytes * status.item_count / bytes_max
+    return vector_bytes and float(vector_bytes * status.item_count / report.vector_bytes_max)
 
 
 def _item_counts(reports: Mapping[str, Report | str]) -> dict[int, int]:

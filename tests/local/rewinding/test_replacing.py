@@ -9,8 +9,6 @@ import pytest
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused, Timing
 from cli.client.replacing import digest_or_absent, replace_item
-from datamodel.errors import ValidationError
-from datamodel.expressions import parse_condition
 from datamodel.expressions.digests import DIGEST_HEADER, DIGEST_TEXT, NEVER
 from runtime.process.key_files import KeyPair
 from tests.support.enforcing import REGION, ROOT_KEY
@@ -120,9 +118,7 @@ def test_without_the_header_or_the_item_in_return_dynamodbs_rules_hold(table):
     assert table.item() == ITEM
 
 
-def test_a_process_that_knows_no_digests_writes_nothing(table, monkeypatch):
-    with pytest.raises(ValidationError, match="Invalid ConditionExpression"):
-        parse_condition(DIGEST_TEXT, None)  # what an older storage node does
+def test_an_endpoint_that_gets_no_digest_writes_nothing(table, monkeypatch):
     table.hold(ITEM)
     monkeypatch.setattr("cli.client.replacing.DIGEST_HEADER", "x-unknown")
     with pytest.raises(CommandFailed, match="cannot compare whole items"):

@@ -9,7 +9,6 @@ import pytest
 from msgspec import structs
 
 from datamodel.items.stored_items import record_timestamp
-from proto.wire import features
 from proto.wire.messages import Answer
 from proto.wire.transaction_messages import ASK, CANCEL, COMMIT, DECIDE, JOINT, PREPARE
 from router.routing.joint_routes import APART_S
@@ -217,14 +216,6 @@ def test_a_partition_at_its_limit_refuses_its_part(counters):
     mark.stop -= 100_000
     assert codes(counters.transact()) == ["ThrottlingError", "None"]
     assert counters.values() == (1, 1)
-
-
-def test_no_joint_is_sent_while_a_node_of_the_primary_does_not_know_it(counters):
-    route = counters.client.route(counters.group(counters.low))
-    follower = next(node for node in route.nodes if node is not route.leader)
-    follower.features &= ~features.JOINT_TRANSACTIONS
-    assert counters.transact()[0] == 200
-    assert JOINT not in counters.steps
 
 
 def test_indexes_and_the_stream_get_what_one_entry_did_in_two_tables(counters):
