@@ -6,8 +6,9 @@ wrong in itself never reaches a log.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, TypeAlias
 
+from datamodel.api.requests.items import DeleteItemInput, PutItemInput, UpdateItemInput
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
     Condition,
@@ -47,36 +48,7 @@ NONE = "NONE"
 SIZE = "SIZE"
 GIGABYTE = 1 << 30
 
-
-class WriteRequest(Protocol):
-    """Members that the requests of all single-item writes have."""
-
-    @property
-    def TableName(self) -> str: ...  # noqa: D102, N802 - the API's own names, here and below
-
-    @property
-    def Expected(self) -> Mapping[str, Any] | None: ...  # noqa: D102, N802
-
-    @property
-    def ConditionalOperator(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ConditionExpression(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ExpressionAttributeNames(self) -> dict[str, str] | None: ...  # noqa: D102, N802
-
-    @property
-    def ExpressionAttributeValues(self) -> dict[str, Any] | None: ...  # noqa: D102, N802
-
-    @property
-    def ReturnConsumedCapacity(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ReturnItemCollectionMetrics(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ReturnValuesOnConditionCheckFailure(self) -> str | None: ...  # noqa: D102, N802
+WriteRequest: TypeAlias = PutItemInput | UpdateItemInput | DeleteItemInput
 
 
 @dataclass(slots=True)

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Mapping
 from itertools import count
-from typing import Any, Protocol
+from typing import Any, TypeAlias
 
 import msgspec
 
+from datamodel.api.requests.items import QueryInput, ScanInput
 from datamodel.api.wording import ENVELOPE
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
@@ -31,33 +32,7 @@ _NAMED_BY_ITSELF = frozenset(
 )
 _OF_NUMBERS = ("The parameter cannot be converted", "Number ", "Attempting to store more than 38")
 
-
-class ReadRequest(Protocol):
-    """Members that the requests of Query and Scan have."""
-
-    @property
-    def ConsistentRead(self) -> bool | None: ...  # noqa: D102, N802 - the API's own names, here and below
-
-    @property
-    def Limit(self) -> int | None: ...  # noqa: D102, N802
-
-    @property
-    def Select(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def AttributesToGet(self) -> list[str] | None: ...  # noqa: D102, N802
-
-    @property
-    def FilterExpression(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ProjectionExpression(self) -> str | None: ...  # noqa: D102, N802
-
-    @property
-    def ExpressionAttributeNames(self) -> dict[str, str] | None: ...  # noqa: D102, N802
-
-    @property
-    def ExpressionAttributeValues(self) -> dict[str, Any] | None: ...  # noqa: D102, N802
+ReadRequest: TypeAlias = QueryInput | ScanInput
 
 
 class PageRequest(msgspec.Struct, frozen=True):

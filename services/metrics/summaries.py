@@ -44,11 +44,6 @@ class Summary(msgspec.Struct, array_like=True, frozen=True, omit_defaults=True, 
         pairs = zip(values, counts, strict=True)
         return merged(Summary(count, value * count, value, value) for value, count in pairs)
 
-    @staticmethod
-    def merged(summaries: Iterable["Summary"]) -> "Summary":
-        """Merge summaries, like the function `merged`."""
-        return merged(summaries)
-
     def distribution(self) -> list[tuple[float, float]] | None:
         """Values with their counts, ascending; None where there are no percentiles."""
         if self.minimum == self.maximum:
