@@ -96,7 +96,7 @@ test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, t
 test-long: $(GENERATED)
 	@$(BIN)/python -m pytest -q --long -m long $(PYTEST_ARGS)
 
-lint: $(GENERATED) ## check style, formatting, import layers, file sizes and calls on files
+lint: $(GENERATED) ## check style, formatting, import layers, sizes and calls on files
 	@$(BIN)/ruff check --quiet .
 	@$(BIN)/ruff format --quiet --check --diff .
 	@$(BIN)/lint-imports --no-logo > $(VENV)/lint-imports.log || { cat $(VENV)/lint-imports.log; exit 1; }

@@ -1,4 +1,4 @@
-"""Lint: a ratchet on the size of files. Run as `python -m tests.file_sizes`.
+"""Lint: a ratchet on the size of files, and of packages. Run as `python -m tests.file_sizes`.
 
 A long file usually holds several things, and should be split by what its parts are about. But never cut an
 explanation to fit the limit. Name the file as an exception instead, with its own limit and the reason why it
@@ -6,9 +6,13 @@ belongs together.
 
 An exception cannot grow past its limit without another edit here. Its limit must come down when it shrinks, and it
 must go when the general limit is enough.
+
+Each package has a limit for all its lines, which follows it in the same way. A change that raises one replaces the
+reason beside it with its own, so the file's history tells what each growth has bought.
 """
 
 import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -36,7 +40,7 @@ GENERATED = ("*_pb2.py", "*_pb2_grpc.py")
 
 
 class Allowance(NamedTuple):
-    """The limit of one file that may exceed the general limit, and why it is not split."""
+    """The limit of one file or package that may exceed the general limit, and why it needs that."""
 
     limit: int
     reason: str
@@ -50,12 +54,14 @@ class Ratchet(NamedTuple):
         limit: The general limit.
         slack: How far the limit of an exception may lie above its size, so that not every edit must change it.
         exceptions: By path from the repository's root.
+        advice: What to do about something that is past its limit, before more is allowed.
     """
 
     unit: str
     limit: int
     slack: int
     exceptions: Mapping[str, Allowance]
+    advice: str = "Split it by meaning"
 
     def violations(self, sizes: Mapping[str, int]) -> Iterator[str]:
         """Name what is past its limit, and each exception that allows more than is needed."""
@@ -64,7 +70,7 @@ class Ratchet(NamedTuple):
             limit = allowance.limit if allowance else self.limit
             found = f"{path}: {size} {self.unit}"
             if size > limit:
-                yield f"{found}, at most {limit}. Split it by meaning, or allow more in tests/file_sizes.py."
+                yield f"{found}, at most {limit}. {self.advice}, or allow more in tests/file_sizes.py and say why."
             elif allowance and size <= self.limit:
                 yield f"{found}. Remove its exception from tests/file_sizes.py."
             elif allowance and size < limit - self.slack:
@@ -87,6 +93,38 @@ FILES = Ratchet(
 )
 
 
+PACKAGES = Ratchet(
+    "lines",
+    limit=0,
+    slack=300,
+    advice="Delete as much as you add",
+    exceptions={
+        "datamodel": Allowance(22_400, "its size when this ratchet began"),
+        "catalog": Allowance(19_000, "its size when this ratchet began"),
+        "services": Allowance(11_550, "its size when this ratchet began"),
+        "proto": Allowance(3_850, "its size when this ratchet began"),
+        "runtime": Allowance(27_100, "its size when this ratchet began"),
+        "raft": Allowance(7_050, "its size when this ratchet began"),
+        "router": Allowance(36_850, "its size when this ratchet began"),
+        "storagenode": Allowance(45_200, "its size when this ratchet began"),
+        "admin": Allowance(47_600, "its size when this ratchet began"),
+        "cli": Allowance(41_900, "its size when this ratchet began"),
+        "quorate": Allowance(7_300, "its size when this ratchet began"),
+        "tests": Allowance(254_400, "its size when this ratchet began"),
+        "deploy": Allowance(1_250, "its size when this ratchet began"),
+        "docs": Allowance(850, "its size when this ratchet began"),
+    },
+)
+
+
+def lines_of_packages(files: Mapping[str, int]) -> Counter[str]:
+    """Add up the lines of files by their top folder."""
+    totals: Counter[str] = Counter()
+    for path, lines in files.items():
+        totals[path.partition("/")[0]] += lines
+    return totals
+
+
 def lines_of_files() -> dict[str, int]:
     """Count the lines of each Python file that is not generated."""
     return {
@@ -99,7 +137,8 @@ def lines_of_files() -> dict[str, int]:
 
 def main() -> int:
     """Print every violation, and return the exit code."""
-    found = list(FILES.violations(lines_of_files()))
+    files = lines_of_files()
+    found = [*FILES.violations(files), *PACKAGES.violations(lines_of_packages(files))]
     for violation in found:
         print(violation, file=sys.stderr)
     return 1 if found else 0
