@@ -10,7 +10,7 @@ from typing import Any, TextIO
 
 from cli.base.failures import CommandFailed
 from cli.base.messages import tell
-from runtime.settings.flags import consenting
+from runtime.settings.flags import consenting, whole_number
 
 
 def add_consent(
@@ -18,6 +18,11 @@ def add_consent(
 ) -> argparse.Action:
     """Add a flag that names a loss, with `text` as its help. Without `add_argument`'s `options` it is a switch."""
     return consenting(parser.add_argument(flag, help=text, **(options or {"action": "store_true"})))
+
+
+def add_max_items(parser: argparse._ActionsContainer, text: str) -> argparse.Action:
+    """Add `--max-items`, the consent that names how many items may be lost."""
+    return add_consent(parser, "--max-items", text, type=whole_number(0, 1 << 62), metavar="N")
 
 
 def demand_consent(loss: str, flag: str, err: TextIO, *, is_given: bool) -> None:

@@ -4,7 +4,7 @@ import argparse
 import sys
 from typing import Final
 
-from cli.base.consent import add_consent
+from cli.base.consent import add_consent, add_max_items
 from cli.base.failures import CommandFailed
 from cli.connecting.flags import add_asked, changes_cluster
 from cli.operating.parser import Commands, run_at_admin
@@ -18,9 +18,9 @@ def add_erase(commands: Commands) -> None:
     parser = commands.add_parser(
         "erase",
         help="delete a customer's items for good, also from restores and rewinds",
-        description="Delete all items with some partition keys, in every region, and keep them out of whatever "
-        "reads the past. Then list each place that still holds them. Exit code 0: the table is proven free of them "
-        "everywhere, and this region's disks are rewritten. 4: it is free here, and the rest goes on.",
+        description="Count the items with some partition keys. Then delete them in every region, and keep them "
+        "out of whatever reads the past. List each place that still holds them. Exit code 0: the table is proven "
+        "free of them everywhere, and this region's disks are rewritten. 4: it is free here, and the rest goes on.",
     )
     parser.add_argument("table", metavar="TABLE", help="the table's name")
     flags = (
@@ -52,13 +52,29 @@ def add_erase(commands: Commands) -> None:
             metavar="SECONDS",
             help="report after this long at the latest; the erasure goes on (default: 3600)",
         ),
+        parser.add_argument(
+            "--dry-run",
+            action="store_true",
+            help="only count; exit code 3 if there is something to erase",
+        ),
         parser.add_argument("--json", action="store_true", help="print JSON, for programs"),
     )
     for flag in flags:
         typed_only(flag)
-    add_consent(parser, "--yes", "erase the items, which no restore or rewind brings back")
+    add_max_items(parser, "erase the items if at most N match; no restore brings them back")
+    add_consent(parser, "--yes", "the same as --max-items 0, unless that flag is given")
+    add_consent(
+        parser,
+        "--allow-broad-prefix",
+        "accept a prefix that ends inside a word or number of a key, or matches the whole table",
+    )
+    add_consent(
+        parser,
+        "--allow-no-match",
+        "accept a key or prefix without items here, to erase it from backups and other regions",
+    )
     add_asked(parser)
-    changes_cluster(parser, lambda given: given.report is None)
+    changes_cluster(parser, lambda given: given.report is None and not given.dry_run)
     parser.set_defaults(run=_run)
 
 
@@ -67,4 +83,6 @@ def _run(flags: argparse.Namespace) -> int:
 
     if (flags.report is None) != bool(flags.partition_key or flags.partition_key_prefix):
         raise CommandFailed("give --partition-key or --partition-key-prefix, or else --report")
+    if flags.report is not None and flags.dry_run:
+        raise CommandFailed("--report changes nothing, so it takes no --dry-run")
     return run_at_admin(flags, lambda admin: erase(admin, flags, sys.stdout, sys.stderr))

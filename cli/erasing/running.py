@@ -7,25 +7,46 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from catalog.backups.wording import time_text
+from catalog.erasures.counts import amount_text
 from cli.base.consent import demand_consent
 from cli.base.escaping import printable
-from cli.base.failures import CommandFailed
+from cli.base.failures import EXIT_INCOMPLETE, EXIT_WOULD_CHANGE, CommandFailed
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import Failed, ask_admin
+from datamodel.plurals import counted
 from proto import admin_pb2
 
 CALL_TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.5
 SILENT_POLLS_MAX: Final = 60
 """Polls in a row that may fail, as while an admin restarts."""
-EXIT_GOES_ON: Final = 4
 
 
 def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Erase or only report, and return the exit code. Raises `Failed` and `CommandFailed`."""
-    erasure_id = flags.report
+    """Count, erase or report, and return the exit code. Raises `Failed` and `CommandFailed`."""
+    erasure_id, answer = flags.report, {"table": flags.table}
     if erasure_id is None:
-        erasure_id = _begin(admin, flags, err)
+        request = _request(flags)
+        count = _ask(admin, request).count
+        amount = amount_text(count.items, count.partition_keys, count.table_items)
+        matches = (
+            f"The erasure matches {amount}.{' It repeats an earlier one.' * count.is_repeated}"
+        )
+        if flags.dry_run:
+            answer["count"] = _count_as_json(count)
+            print(json.dumps(answer) if flags.json else matches, file=out)
+            return 0 if count.is_repeated else EXIT_WOULD_CHANGE
+        print(matches, file=err)
+        if not request.HasField("max_items"):
+            loss = (
+                f"This deletes {counted(count.items, 'item')} of {flags.table} in every region, "
+                "and their earlier versions. No restore or rewind brings them back"
+            )
+            demand_consent(loss, f"--max-items {count.items}", err, is_given=False)
+            request.max_items = count.items
+        request.only_checks = False
+        begun = _ask(admin, request)
+        erasure_id, answer["count"] = begun.erasure_id, _count_as_json(begun.count)
         again = f"quorate erase {flags.table} --report {erasure_id}"
         print(
             f"The erasure is recorded, and the cluster finishes it. `{again}` reports on it.",
@@ -34,42 +55,47 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
         _wait(admin, flags, erasure_id, err)
     erasures = _describe(admin, flags.table, erasure_id, counts=True)
     if flags.json:
-        print(
-            json.dumps({"table": flags.table, "erasures": list(map(_as_json, erasures))}), file=out
-        )
+        print(json.dumps(answer | {"erasures": list(map(_as_json, erasures))}), file=out)
     else:
         print("\n\n".join("\n".join(_lines(flags.table, each)) for each in erasures), file=out)
     if not all(map(_is_free_here, erasures)):
         return 1
-    return 0 if all(each.is_settled and each.is_purged for each in erasures) else EXIT_GOES_ON
+    return 0 if all(each.is_settled and each.is_purged for each in erasures) else EXIT_INCOMPLETE
 
 
-def _begin(admin: AdminTarget, flags: argparse.Namespace, err: TextIO) -> str:
+def _request(flags: argparse.Namespace) -> admin_pb2.EraseRequest:
+    """Return the request that only counts and checks."""
     try:
-        request = admin_pb2.EraseRequest(
+        return admin_pb2.EraseRequest(
             table_name=flags.table,
             partition_keys=flags.partition_key,
             prefixes=flags.partition_key_prefix,
             only_checks=True,
+            max_items=0 if flags.yes and flags.max_items is None else flags.max_items,
+            allows_broad_prefix=flags.allow_broad_prefix,
+            allows_no_match=flags.allow_no_match,
         )
     except (UnicodeError, ValueError):
         raise CommandFailed("a table's name, a key and a prefix are UTF-8") from None
 
-    def ask() -> str:
-        return str(
-            ask_admin(admin, lambda stub: stub.Erase(request, timeout=CALL_TIMEOUT_S)).erasure_id
-        )
 
-    if not flags.yes:
-        ask()
-    subject = _subject(len(request.partition_keys), len(request.prefixes))
-    loss = (
-        f"This deletes all items of {flags.table} with {subject}, in every region. "
-        "No restore or rewind brings them back"
-    )
-    demand_consent(loss, "--yes", err, is_given=flags.yes)
-    request.only_checks = False
-    return ask()
+def _ask(admin: AdminTarget, request: admin_pb2.EraseRequest) -> admin_pb2.EraseResponse:
+    # It has no timeout, since a count can read the whole table.
+    answer: admin_pb2.EraseResponse = ask_admin(admin, lambda stub: stub.Erase(request))
+    if not answer.HasField("count"):
+        raise CommandFailed("an admin of 1.0.0rc2 cannot count the items: finish the upgrade first")
+    return answer
+
+
+def _count_as_json(count: admin_pb2.ErasureCount) -> dict[str, Any]:
+    return {
+        "items": count.items,
+        "partition_keys": count.partition_keys,
+        "table_items": count.table_items,
+        "items_by_key": list(count.items_by_key),
+        "items_by_prefix": list(count.items_by_prefix),
+        "is_repeated": count.is_repeated,
+    }
 
 
 def _describe(
@@ -78,7 +104,7 @@ def _describe(
     request = admin_pb2.DescribeErasuresRequest(
         table_name=table, erasure_id=erasure_id, counts=counts
     )
-    timeout_s = None if counts else CALL_TIMEOUT_S  # a count reads the whole table
+    timeout_s = None if counts else CALL_TIMEOUT_S  # a count can read the whole table
     answer: admin_pb2.Erasures = ask_admin(
         admin, lambda stub: stub.DescribeErasures(request, timeout=timeout_s)
     )
@@ -110,10 +136,8 @@ def _is_free_here(erasure: admin_pb2.Erasure) -> bool:
 
 
 def _subject(keys: int, prefixes: int) -> str:
-    counts = ((keys, "partition key", "partition keys"), (prefixes, "prefix", "prefixes"))
-    return " and ".join(
-        f"{count} {one if count == 1 else many}" for count, one, many in counts if count
-    )
+    counts = ((keys, "partition key", ""), (prefixes, "prefix", "prefixes"))
+    return " and ".join(counted(*each) for each in counts if each[0])
 
 
 def _day(holder: admin_pb2.ErasureHolder) -> str | None:

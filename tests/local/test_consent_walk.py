@@ -97,7 +97,7 @@ COMMANDS = {
         "--yes",
         shown_by="local/encryption/test_key_conversion.py::test_the_command_needs_consent_and_a_table",
     ),
-    "erase": under_flag("--yes", "{table} --partition-key-prefix a"),
+    "erase": under_flag("--max-items", "{table} --partition-key-prefix a --yes"),
     "history": under_flag(
         "--put-back", shown_by="local/test_consent_walk.py::test_no_variable_gives_consent"
     ),
@@ -134,9 +134,7 @@ COMMANDS = {
     "restore": under_proof("--table {other} --to {table} --latest", "another name"),
     "switch": under_proof(f"{{empty}}={{table}} --writers-stopped {SIDES}", "no follower fills"),
 }
-HAVE_DRY_RUN = (
-    "apply, compare, copy, history, items delete, items update, restore, rewind, seed, switch"
-)
+HAVE_DRY_RUN = "apply, compare, copy, erase, history, items delete, items update, restore, rewind, seed, switch"
 UNANNOUNCED = ("auth remove-master-key", "parquet", "scrub")
 """These call an admin, but write only files, or repair as the cluster does by itself."""
 LOSS_IN_A_FLAG = re.compile(

@@ -6,11 +6,10 @@ from collections.abc import Sequence
 from admin.control.jobs import NotYet
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.erased_keys import ErasureRule
-from datamodel.items.key_encoding import table_range
 from proto.wire.erasure_messages import AskErasure, ErasurePage
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
-from runtime.cluster.table_client import PATIENT_TIMEOUT_S, TIMEOUT_S, TableClient
+from runtime.cluster.table_client import TIMEOUT_S, TableClient
 
 
 class Sweeps:
@@ -37,26 +36,12 @@ class Sweeps:
         rules: Sequence[ErasureRule],
         *,
         deletes: bool,
-        timeout_s: float = TIMEOUT_S,
     ) -> ErasurePage:
         """Count or delete the erased items of the page that begins at a keyspace key."""
         version, name = table.rules_version if deletes else 0, table.key_schema.partition_name
-        page, _ = await TableClient(self._catalog, self._client, table, NotYet, timeout_s).ask(
+        page, _ = await TableClient(self._catalog, self._client, table, NotYet).ask(
             start,
             lambda row: AskErasure(0, row.group, start, name, list(rules), version, deletes),
             ErasurePage,
         )
         return page
-
-    async def count(
-        self, table: TableDescription, rules: Sequence[ErasureRule]
-    ) -> list[tuple[int, int]]:
-        """Read a whole table. Return for each rule the erased items that it has, and those written later."""
-        start, end = table_range(table.table_id)
-        counts = [(0, 0)] * len(rules)
-        while start < end:
-            page = await self.page(table, start, rules, deletes=False, timeout_s=PATIENT_TIMEOUT_S)
-            found = zip(counts, page.erased, page.later, strict=True)
-            counts = [(old[0] + erased, old[1] + later) for old, erased, later in found]
-            start = page.upto
-        return counts

@@ -51,7 +51,9 @@ def test_the_items_leave_the_table_its_index_dax_and_every_file(tmp_path, monkey
         dax = dax_client(create_cluster(control))
         assert dax.scan(TableName="orders")["Count"] == 40
 
-        erase, report = (shlex.split(each)[1:] for each in commands_of(blocks_of(PAGE)[0]))
+        count, erase, report = (shlex.split(each)[1:] for each in commands_of(blocks_of(PAGE)[0]))
+        assert main(count) == 3
+        assert "20 items with 4 partition keys, 50%" in capsys.readouterr().out
         assert main([*erase, "--timeout=90"]) == 0
         assert "20 deleted, 0 left, 0 written later" in capsys.readouterr().out
 

@@ -18,6 +18,7 @@ from runtime.objects.directory import DirectoryStore
 from tests.cluster.backups.mistakes import now
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region
 from tests.local.database import STREAM
+from tests.support.erasing import erase_arguments
 from tests.support.keyed_tables import definition, keep_history, settled
 from tests.support.pinned_objects import pinned_bodies
 from tests.support.waiting import wait_until
@@ -135,7 +136,7 @@ def test_an_erased_tenant_is_nowhere_and_its_neighbours_are_whole(tmp_path, monk
         before = now()
         assert past(east, before) == past(west, before) == TENANT | NEIGHBOURS
 
-        report = done(east, "erase", TABLE, "--partition-key-prefix", PREFIX, "--yes")
+        report = done(east, *erase_arguments(TABLE, prefixes=[PREFIX]))
         assert ("before" in report, "stream" in report) == (True, True), report
         assert live(east) == live(west) == NEIGHBOURS
         for region in (east, west):

@@ -19,6 +19,7 @@ from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated, no, rewritten
 from tests.simulation.regions.restores import TABLE, play
+from tests.support.erasing import erase_fields
 
 PREFIX = "gone#"
 GONE = [f"{PREFIX}{number}" for number in range(8)]
@@ -86,7 +87,7 @@ class Updaters:
 
 
 def erase(scene, cluster, table=TABLE):
-    return scene.command(cluster, "Erase", table_name=table, prefixes=[PREFIX]).erasure_id
+    return scene.command(cluster, "Erase", **erase_fields(table, prefixes=[PREFIX])).erasure_id
 
 
 def state(scene, cluster, table=TABLE, *, counts=False):

@@ -11,6 +11,7 @@ from cli.rewinding import running as rewinding
 from cli.rewinding.history import running as history
 from datamodel.items.erased_keys import KEYS_MAX
 from tests.local.permissions.harness import ACCOUNT, allow
+from tests.support.erasing import erase_arguments
 from tests.support.keyed_tables import settled
 from tests.support.waiting import wait_until
 
@@ -36,14 +37,14 @@ def erased(served, table, *arguments):
 @pytest.mark.parametrize(
     ("kind", "keys", "arguments", "left"),
     [
-        ("S", ["a", "ab", "ä", "äb", "b"], ["--partition-key=a", "--partition-key-prefix=ä"], ["ab", "b"]),
+        ("S", ["a", "ab", "ä", "ä#b", "b"], ["--partition-key=a", "--partition-key-prefix=ä"], ["ab", "b"]),
         ("N", ["1", "10", "1.5"], ["--partition-key=1.0", "--partition-key=15e-1"], ["10"]),
         ("B", [b"\0", b"\0\1", b"\0\1\2"], ["--partition-key-prefix", b64encode(b"\0\1").decode()], [b"\0"]),
     ],
 )  # fmt: skip
 def test_keys_and_prefixes_of_each_type_take_only_their_items(served, kind, keys, arguments, left):
     table = filled(served, kind, keys)
-    (erasure,) = erased(served, table, *arguments, "--yes")
+    (erasure,) = erased(served, table, *arguments, "--max-items=3")
     assert (erasure["deleted"], erasure["left"]) == (len(keys) - len(left), 0)
     assert keys_in(served, table) == left
 
@@ -75,7 +76,7 @@ def test_the_report_names_holders_and_deletes_nothing_new(served):
     served.past().moment([table])
     most = [f"--partition-key={number}" for number in range(KEYS_MAX)]
     first_day = (datetime.now(UTC) + timedelta(days=1)).date().isoformat()
-    (first,) = erased(served, table, *most, "--yes")
+    (first,) = erased(served, table, *most, "--max-items=1", "--allow-no-match")
     days = {each["kind"]: each["last_day"] for each in first["holders"]}
     assert first_day <= days["stream"] < days["archive"]
     assert days["backup"] is None
@@ -85,7 +86,7 @@ def test_the_report_names_holders_and_deletes_nothing_new(served):
     (again,) = erased(served, table, "--report", first["id"])
     assert (again["deleted"], again["left"], again["written_later"]) == (1, 0, 1)
     assert keys_in(served, table) == ["0"]
-    erased(served, table, "--partition-key=0", "--yes")
+    erased(served, table, "--partition-key=0", "--max-items=1")
     assert [each["written_later"] for each in erased(served, table, "--report")] == [0, 0]
 
 
@@ -94,9 +95,12 @@ def test_it_needs_the_right_to_delete_from_that_table_and_the_trail_lacks_the_ke
     arn = f"arn:aws:dynamodb:us-east-1:{ACCOUNT}:table/{own}"
     key = served.user(
         allow(["quorate:Erase", "quorate:DescribeErasures"]),
-        allow(["dynamodb:DeleteItem", "dynamodb:DescribeTable"], arn),
+        allow(
+            ["dynamodb:DeleteItem", "dynamodb:DescribeTable", "dynamodb:Query", "dynamodb:Scan"],
+            arn,
+        ),
     )
-    arguments = "--partition-key=MARKED-ERASED", "--partition-key-prefix=MARKED-ERASED", "--yes"
+    arguments = erase_arguments(own, keys=["MARKED-ERASED"], prefixes=["MARKED-ERASED"])[2:]
     refused = served.quorate("erase", other, *arguments, key=key)
     assert (refused.code, "dynamodb:DeleteItem" in refused.err) == (1, True), refused
     assert served.quorate("erase", other, "--report").code == 1
@@ -106,7 +110,7 @@ def test_it_needs_the_right_to_delete_from_that_table_and_the_trail_lacks_the_ke
     def trail():
         return served.quorate("audit", "--json", "--user", key.access_key).out
 
-    wait_until(lambda: trail().count('"Erase"') == 2, 60, "the events")
+    wait_until(lambda: trail().count('"Erase"') == 3, 60, "the events")
     assert own in trail()
     assert "MARKED" not in trail()
 
@@ -137,7 +141,7 @@ def test_a_rewind_brings_back_nothing_that_is_erased_after_its_reading(
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     table, before = deleted_by_mistake(served, ["gone", "kept"])
     before_the_first_write(
-        monkeypatch, rewinding, lambda: erased(served, table, "--partition-key=gone", "--yes")
+        monkeypatch, rewinding, lambda: erased(served, *erase_arguments(table, keys=["gone"])[1:])
     )
     command = "rewind", table, "--to", before, "--parallel=1", "--yes"
     ran = served.quorate(*command)
@@ -164,7 +168,7 @@ def test_a_rewind_goes_on_through_another_change_of_the_rules(served, monkeypatc
 def test_no_version_is_put_back_that_is_erased_after_its_reading(served, monkeypatch):
     table, before = deleted_by_mistake(served, ["gone"])
     before_the_first_write(
-        monkeypatch, history, lambda: erased(served, table, "--partition-key=gone", "--yes")
+        monkeypatch, history, lambda: erased(served, *erase_arguments(table, keys=["gone"])[1:])
     )
     ran = served.quorate("history", table, '{"pk": "gone"}', "--put-back", before)
     assert keys_in(served, table) == []
