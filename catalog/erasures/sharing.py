@@ -168,11 +168,13 @@ def with_erasures(
     if table.replication is None:
         return table
     known, wanted = _settings(table), dict[str, object]()
+    unsettled_ids = {row.erasure_id for row in unsettled}
     for row in rows:
         name = ERASURE + row.erasure_id
-        if name in known or row in unsettled:
+        if name in known or row.erasure_id in unsettled_ids:
             state = RegionState(dict(row.cuts).get(region, 0), progress[row.erasure_id].is_sent)
-            wanted[name] = _Record(row.keys, row.asked_us, row.regions)
+            if name not in known:  # a region of 1.0.0rc2 stores it again, without the places
+                wanted[name] = _Record(row.keys, row.asked_us, row.regions)
             wanted[of_region(name, region)] = state
     texts = {name: msgspec.json.encode(value).decode() for name, value in wanted.items()}
     changed = {name: text for name, text in texts.items() if known.get(name) != text}

@@ -132,7 +132,7 @@ class Evaluator:
         proposed = Proposed(self._overlay, self._proposals, self._draft.timestamp)
         version, name = self._versions.version_of(key, proposed), rules.key_names[0]
         value = open_item(found[0], (name,))[name]
-        is_hidden = any(each.hides(version) and each.keys.matches(value) for each in rules.erasures)
+        is_hidden = any(each.hides(version) for each in self._feed.erasures.matching(value))
         return Hidden(*found) if is_hidden else found
 
     def evaluate(self, request: Write, kind: WriteKind) -> Evaluated:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
+from datamodel.items.erased_keys import ErasureRule, Matcher
 from datamodel.items.key_encoding import unused_key
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, TableRules
@@ -84,6 +85,7 @@ class LeaderFeed(EntryPart):
         is_fenced: Whether the partition begins nothing new but loads.
         awaits_items: Whether it is fenced because other regions have yet to fill it.
         erasing: The table's rules while they have erasures; else None.
+        erasures: Finds those of them that have a partition key.
         rules_version: The version of the table's rules; 0 without any.
     """
 
@@ -108,6 +110,7 @@ class LeaderFeed(EntryPart):
         self.is_closing = self.is_archived = self.is_loading = self.is_fenced = False
         self.awaits_items = False
         self.erasing: TableRules | None = None
+        self.erasures: Matcher[ErasureRule] = Matcher()
         self.rules_version = 0
         self._owner = owner
         self._ask = ask
@@ -268,7 +271,10 @@ class LeaderFeed(EntryPart):
         self.is_loading = state.rules is not None and state.rules.is_loading
         self.is_fenced, self.awaits_items = bool(state.fence), state.repairs.awaits_items
         self.is_archived = state.archived is not None
-        self.erasing = state.rules if state.rules is not None and state.rules.erasures else None
+        erasing = state.rules if state.rules is not None and state.rules.erasures else None
+        if erasing is not self.erasing:
+            self.erasing = erasing
+            self.erasures = Matcher((e.keys, e) for e in (erasing.erasures if erasing else ()))
         self.rules_version = 0 if state.rules is None else state.rules.version
         self.recorder = None
         if self.keeps_all or state.rules is not None:

@@ -12,7 +12,7 @@ from catalog.stored_rows import parse_row, row_item
 from catalog.stretch import StrongTable
 from catalog.strong_tables.conversions import why_unsettled
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.erased_keys import KEYS_MAX, erased_keys
+from datamodel.items.erased_keys import KEYS_MAX, erased_keys, requested_keys
 from datamodel.items.key_encoding import KeySchema
 
 HERE, THERE = "us-east-1", "eu-west-1"
@@ -68,3 +68,9 @@ def test_the_settings_of_a_global_table_are_bounded(count, keys, fits):
     for number in range(count):
         table = with_records(table, [record(number, keys)])
     assert has_room(table, record().keys) == fits
+
+
+def test_regions_do_not_store_a_record_in_turns_because_one_drops_its_places():
+    keys = requested_keys(GLOBAL.key_schema, (), bytes(16), [{"S": "0"}], ())
+    table = with_records(GLOBAL, [record()])
+    assert with_records(table, [replace(record(), keys=keys)]) is table
