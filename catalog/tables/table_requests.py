@@ -29,9 +29,9 @@ from catalog.tables.table_descriptions import (
     BillingMode,
     StreamSetting,
     TableDescription,
-    checked_tags,
     default_warm_units,
 )
+from catalog.tables.tags import checked_tags
 from catalog.tables.vector_indexes import check_vector_indexes, new_vector_indexes
 from datamodel.api.requests.tables import (
     AttributeDefinition,

@@ -41,7 +41,7 @@ def _month(text: str) -> str:
 
 
 def _tag_key(text: str) -> str:
-    from catalog.tables.table_descriptions import check_tag_key  # slow to import
+    from catalog.tables.tags import check_tag_key  # slow to import
     from datamodel.errors import ValidationError
 
     try:

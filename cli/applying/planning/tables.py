@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from catalog.tables.table_descriptions import check_tag_set
+from catalog.tables.tags import check_tag_set
 from cli.applying.live import Live, Options
 from cli.applying.planning import capacity, indexes, replicas, scaling, settings
 from cli.applying.planning.removal import FOLLOWED, add_deletion

@@ -10,7 +10,7 @@ from catalog.backups.rows import RECOVERY_DAYS_MAX
 from catalog.insight_rows import ALL_KEYS
 from catalog.resource_policies.requests import check_resource_policy
 from catalog.scaling.targets import Place
-from catalog.tables.table_descriptions import checked_tags
+from catalog.tables.tags import checked_tags
 from cli.applying.record import is_record_tag
 from cli.applying.rules import described, listed_tags
 from cli.applying.settings import Setting

@@ -9,7 +9,8 @@ from dataclasses import replace
 
 from catalog.rows import StreamRow
 from catalog.stored_rows import row_key
-from catalog.tables.table_descriptions import check_tag_set, resource_not_found
+from catalog.tables.table_descriptions import resource_not_found
+from catalog.tables.tags import check_tag_set
 from router.call import Call
 from router.streams.stream_access import look_for_stream
 from router.tables.management import change_catalog, left_s

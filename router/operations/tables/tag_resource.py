@@ -8,11 +8,10 @@ from catalog.tables.table_descriptions import (
     PARTITIONS_TAG,
     TableDescription,
     check_is_filled,
-    check_tag_set,
-    checked_tags,
     resource_not_found,
     tagged_resource,
 )
+from catalog.tables.tags import check_tag_set, checked_tags
 from datamodel.api.requests.tables import TagResourceInput
 from datamodel.errors import ResourceInUseError, ValidationError
 from router.call import Call

@@ -2,13 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from catalog.tables.table_descriptions import (
-    TableDescription,
-    check_tag_count,
-    check_tag_key,
-    resource_not_found,
-    tagged_resource,
-)
+from catalog.tables.table_descriptions import TableDescription, resource_not_found, tagged_resource
+from catalog.tables.tags import check_tag_count, check_tag_key
 from datamodel.api.requests.tables import UntagResourceInput
 from datamodel.errors import ValidationError
 from router.call import Call

@@ -8,8 +8,6 @@ from catalog.tables.table_descriptions import (
     MS_PER_DAY,
     StreamSetting,
     TableDescription,
-    check_tag_set,
-    checked_tags,
     decreases_today,
     deleted_part,
     render_table,
@@ -17,6 +15,7 @@ from catalog.tables.table_descriptions import (
     table_name_of,
     tagged_resource,
 )
+from catalog.tables.tags import check_tag_set, checked_tags
 from datamodel.api.requests.tables import Tag
 from datamodel.errors import AccessDeniedError, ValidationError
 from datamodel.items.global_indexes import GlobalIndex
