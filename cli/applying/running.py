@@ -3,7 +3,7 @@
 import argparse
 import json
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, TextIO
@@ -28,7 +28,7 @@ from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members
 from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
-from cli.client.tables import has_items
+from cli.client.tables import expired_share, has_items
 from cli.seeding.reading import check_parameters, read_seed
 from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX, check_target
 from cli.templates.contents import Note
@@ -181,10 +181,8 @@ class _Run:
             return self._finish("Nothing to do.")
         announce_writes(self._cluster.tables, flags, err)
         for plan in pending:
-            if steps := [
-                it for it in steps_to_confirm(plan, self._options) if self._loses(plan, it)
-            ]:
-                losses = "; and ".join(f"{step.text}, which loses {step.loss}" for step in steps)
+            steps = steps_to_confirm(plan, self._options)
+            if losses := "; and ".join(filter(None, (self._loss(plan, it) for it in steps))):
                 flag = f"--accept-loss {plan.name}"
                 demand_consent(f"{plan.name}: the plan will {losses}", flag, err, is_given=False)
             self._gaps += _unprotected_replicas(plan)
@@ -205,14 +203,16 @@ class _Run:
             )
         return self._finish("Done: the tables match the templates.")
 
-    def _loses(self, plan: Plan, step: Step) -> bool:
-        """Whether a step's loss is real. Time to live takes nothing from a table without items."""
-        try:
-            return step.setting is not Setting.TIME_TO_LIVE or has_items(
-                self._cluster.tables, plan.name
-            )
-        except Refused:  # the caller may not scan
-            return True
+    def _loss(self, plan: Plan, step: Step) -> str:
+        """Return a step with its loss, if that is real. Time to live takes nothing from a table without items."""
+        text, tables = f"{step.text}, which loses {step.loss}", self._cluster.tables
+        if step.setting is Setting.TIME_TO_LIVE:
+            attribute = step.request["TimeToLiveSpecification"]["AttributeName"]
+            with suppress(Refused):  # the caller may not scan
+                if not has_items(tables, plan.name):
+                    return ""
+                text += f" ({expired_share(tables, plan.name, attribute)})"
+        return text
 
     def _finish(self, verdict: str) -> int:
         self._say("")

@@ -6,6 +6,8 @@ from typing import Any, Final
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
+from datamodel.items.time_to_live import EXPIRED_S_MAX
+from datamodel.plurals import counted
 
 STATE_TABLE: Final = "quorate-copy-state"
 """The table at a target in which replicators keep their positions and leases."""
@@ -142,6 +144,40 @@ def has_items(endpoint: Endpoint, name: str) -> bool:
             return False
         request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
     return True
+
+
+def has_recovery(endpoint: Endpoint, name: str) -> bool:
+    """Whether a table has point-in-time recovery, of whatever period."""
+    found = endpoint.call("DescribeContinuousBackups", {"TableName": name})
+    recovery = found["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+    return bool(recovery["PointInTimeRecoveryStatus"] == "ENABLED")
+
+
+def expired_share(endpoint: Endpoint, name: str, attribute: str) -> str:
+    """Return how many items time to live by this attribute would delete at once, as a phrase for people.
+
+    It reads one page of a Scan. Its order is that of hashes, so the page is a sample of a larger table.
+    """
+    now_s = int(endpoint.timing.now_s())
+    request = {
+        "TableName": name,
+        "Select": "COUNT",
+        "ConsistentRead": True,
+        "FilterExpression": "#time BETWEEN :oldest AND :now",
+        "ExpressionAttributeNames": {"#time": attribute},
+        "ExpressionAttributeValues": {
+            ":oldest": {"N": str(now_s - EXPIRED_S_MAX)},
+            ":now": {"N": str(now_s)},
+        },
+    }
+    page = endpoint.call("Scan", request)
+    which = "the first" if page.get("LastEvaluatedKey") else "its"
+    return f"{page['Count']:,} of {which} {counted(page['ScannedCount'], 'item')} now"
+
+
+def described_size(table: Members) -> str:
+    """Return a described table's items as a phrase. At AWS their number can be six hours old."""
+    return f"about {counted(table.get('ItemCount') or 0, 'item')}"
 
 
 def name_pairs(source: Endpoint, arguments: Sequence[str]) -> list[tuple[str, str]]:

@@ -81,10 +81,3 @@ def _has_policy(target: Endpoint, arn: str | None) -> bool:
         if refusal.code == "PolicyNotFoundException":
             return False
         raise
-
-
-def has_recovery(target: Endpoint, name: str) -> bool:
-    """Whether a table has point-in-time recovery, of whatever period."""
-    found = target.call("DescribeContinuousBackups", {"TableName": name})
-    recovery = found["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
-    return bool(recovery["PointInTimeRecoveryStatus"] == "ENABLED")

@@ -5,7 +5,6 @@ import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import cache, partial
-from itertools import islice
 from typing import Any, Final, TextIO
 
 import msgspec
@@ -19,10 +18,17 @@ from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write
-from cli.client.tables import await_table, describe, has_items, time_to_live
+from cli.client.tables import (
+    await_table,
+    describe,
+    expired_share,
+    has_items,
+    has_recovery,
+    time_to_live,
+)
 from cli.client.writing import Writer, delete_request, put_request
 from cli.connecting.credentials import region_of
-from cli.seeding.existing import has_recovery, lacking, overwriting
+from cli.seeding.existing import lacking, overwriting
 from cli.seeding.protection import Protection, protection_of
 from cli.seeding.reading import read_seed
 from cli.seeding.seed import Seed, lacks_key, step_of
@@ -242,7 +248,11 @@ def _demand_expiry(target: Endpoint, expiry: Step, flags: argparse.Namespace, er
         and _differs(target, expiry)
         and has_items(target, name)
     ):
-        loss = f"time to live would delete the items of {name} whose {wanted.get('AttributeName')} has passed"
+        attribute = str(wanted.get("AttributeName"))
+        share = expired_share(target, name, attribute)
+        loss = (
+            f"time to live would delete the items of {name} whose {attribute} has passed ({share})"
+        )
         demand_consent(loss, f"--accept-loss {name}", err, is_given=False)
 
 
@@ -255,9 +265,8 @@ def _without_overwriting(
     err: TextIO,
 ) -> list[Step]:
     """Return the writes to send to an existing table. One that changes an item is skipped, or needs consent."""
-    found = overwriting(target, steps, keys)
     try:
-        taken = set(found if flags.if_exists == "skip" else islice(found, 1))
+        taken = dict.fromkeys(overwriting(target, steps, keys))
     except Refused as refusal:
         if refusal.code != "AccessDeniedException":
             raise
@@ -268,7 +277,10 @@ def _without_overwriting(
         if flags.if_exists == "skip":
             print(f"{steps[0].table}: {counted(len(taken), 'item')} left as found", file=out)
             return [step for step in steps if step not in taken]
-        loss = f"{taken.pop().place} would overwrite or delete an item that {steps[0].table} has"
+        loss = (
+            f"the seed would overwrite or delete {counted(len(taken), 'item')} that {steps[0].table} has,"
+            f" as with {next(iter(taken)).place}"
+        )
     demand_consent(loss, "--if-exists write", err, is_given=False)
     return steps
 

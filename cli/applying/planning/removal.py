@@ -54,4 +54,5 @@ def add_deletion(plan: Plan, text: str) -> None:
         plan.obstacles.append(f"it has replicas in {', '.join(regions)}: delete them first")
     if plan.live.is_followed:
         plan.obstacles.append(f"{FOLLOWED}, so it is not deleted")
-    plan.steps.append(Step(text, "DeleteTable", {"TableName": plan.name}, loss="all its items"))
+    loss = f"all its items, about {table.get('ItemCount') or 0:,}"
+    plan.steps.append(Step(text, "DeleteTable", {"TableName": plan.name}, loss=loss))

@@ -1,5 +1,7 @@
 """`quorate apply` ends no protection without consent, and exits with 0 only if it has read everything."""
 
+import time
+
 import pytest
 
 from tests.local.applying.templates import expiry, policy, template
@@ -37,6 +39,14 @@ def test_a_loss_needs_its_flag(client, apply, converge, before, after, operation
     assert (refused.code, refused.sent) == (1, [])
     assert refused.err.endswith("give --accept-loss orders\n")
     assert operation in converge(template(**after), "--accept-loss=orders").sent
+
+
+def test_time_to_live_says_how_many_items_it_would_take(client, apply, converge):
+    converge(template())
+    now_s = int(time.time())
+    for key, until in (("past", now_s - 3600), ("future", now_s + 10**9), ("ignored", 1)):
+        client.put_item(TableName="orders", Item={"pk": {"S": key}, "until": {"N": str(until)}})
+    assert "(1 of its 3 items now)" in apply(template(**expiry("until")), "--yes").err
 
 
 def test_more_protection_and_time_to_live_without_items_need_none(converge):

@@ -53,7 +53,7 @@ def test_a_table_is_replaced_only_by_name_and_only_once(client, apply, converge,
     assert_blocked(apply(written, "--yes", "--prune"), "--replace orders deletes this one")
     assert converge(template(key=("pk", "sk")), "--replace=orders").sent == []
     assert client.scan(**ORDERS)["Items"] == [ITEM]
-    assert "LOSES all its items" in converge(written, "--replace=orders").out
+    assert "LOSES all its items, about 1" in converge(written, "--replace=orders").out
     assert client.scan(**ORDERS)["Items"] == []
 
 

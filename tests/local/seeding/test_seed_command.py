@@ -262,7 +262,7 @@ def test_an_item_is_overwritten_only_with_consent(seed, client, tmp_path):
     write(file, [*({"pk": {"S": f"b{n:03}"}} for n in range(120)), first])
     code, printed = seed(file)
     assert (code, scan(client, "items")) == (1, [changed])
-    assert "[120] would overwrite or delete an item" in printed
+    assert ("would overwrite or delete 1 item that" in printed, "[120]" in printed) == (True, True)
     code, printed = seed(file, "--if-exists=skip")
     assert (code, "items: 1 item left as found" in printed) == (0, True)
     assert (scan(client, "items")[0], len(scan(client, "items"))) == (changed, 121)
@@ -277,7 +277,8 @@ def test_time_to_live_on_items_needs_consent(seed, server, client, tmp_path):
     )
     arguments = write(tmp_path / "t.json", template(**expiry("at"))), "--if-exists=write"
     for more, code, left in (([], 1, 1), (["--accept-loss=orders"], 0, 0)):
-        assert seed(*arguments, *more)[0] == code
+        ended, printed = seed(*arguments, *more)
+        assert (ended, "has passed (1 of its 1 item now)" in printed) == (code, code == 1), printed
         server.clock.advance(60)
         assert len(scan(client, "orders")) == left
 
