@@ -7,7 +7,7 @@ import sys
 from functools import partial
 from typing import Any, Final
 
-from cli.base.consent import add_consent
+from cli.base.consent import add_consent, add_max_items
 from cli.client.flags import (
     add_dry_run,
     add_endpoint,
@@ -100,6 +100,11 @@ def _add_writing(parser: argparse.ArgumentParser) -> None:
         parser, "--all-items", "take every item; needed if there is no filter and no key condition"
     )
     add_consent(parser, "--yes", "write, instead of the dry run")
+    add_max_items(
+        parser,
+        "count first, and write only if at most N items match; a filter or key condition needs it if the table"
+        " has no point-in-time recovery",
+    )
     add_write_to_follower(parser)
     add_dry_run(parser, "do the dry run, also with --yes")
     _add_job(

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, TextIO
 
+from cli.base.consent import demand_consent
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
 from cli.base.messages import report_failure
@@ -17,7 +18,14 @@ from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import confirm_write
 from cli.client.pacing import Pace, write_pace
-from cli.client.tables import ITEMS_STATE_TABLE, OtherTable, check_table_name, described
+from cli.client.tables import (
+    ITEMS_STATE_TABLE,
+    OtherTable,
+    check_table_name,
+    described,
+    described_size,
+    has_recovery,
+)
 from cli.client.transforms import Transform
 from cli.items.committing import Committer
 from cli.items.jobs import Job, JobLost, JobTable
@@ -42,6 +50,7 @@ from cli.items.resuming import default_name, find_job
 from cli.items.single_writes import SingleWriter
 from cli.items.tasks import COUNT, DELETE, Expressions, Task
 from datamodel.formatting import iso_time
+from datamodel.plurals import counted
 
 TIDYING_S: Final = 3.0
 """How long a failed run tries each of its last requests. The endpoint may be what has failed."""
@@ -103,7 +112,7 @@ class _Run:
         given = vars(flags)
         self.progress = progress = ProgressLine(err, endpoint.timing.monotonic_s)
         self.can_resume = False
-        self._flags = flags
+        self._flags, self._err = flags, err
         self._endpoint = endpoint.with_retries(
             RETRY_TIMEOUT_S, lambda reason, _: progress.show(f"waiting: {reason}")
         )
@@ -202,15 +211,39 @@ class _Run:
             self._tidy_up(job)
             raise
 
-    def _check_still_deleted(self, job: Job) -> None:
-        """Count the matches of a deletion whose result is a stored one. A rewind may have brought items back."""
+    def _count(self) -> Counts:
         reader = Reader(self._endpoint, self._task, self._flags.read_units, self._flags.parallel)
         reader.run(
             self._task.read_request(),
             count_page,
-            lambda counts: self.progress.show(f"counting again: {counts.read:,} items read"),
+            lambda counts: self.progress.show(f"counting: {counts.read:,} items read"),
         )
-        matching = self.report.matching_now = total_of(reader.positions).matched
+        return total_of(reader.positions)
+
+    def _demand_amount(self) -> None:
+        """Before a new job, show how many items it takes, unless a rewind can undo it and no limit is given."""
+        task, flags, most = self._task, self._flags, self._flags.max_items
+        if most is None:
+            with suppress(Refused):  # the caller may not ask, or an emulator lacks the operation
+                if has_recovery(self._endpoint, task.table_name):
+                    return
+            if flags.all_items:
+                self._say(f"this {task.action}s all of {described_size(task.source)}, for good")
+                return
+        counts = self._count()
+        self._say(amount := f"{counts.matched:,} of the {counted(counts.read, 'item')} read match")
+        self.progress.clear()
+        flag = f"--max-items {counts.matched}"
+        if most is not None and counts.matched > most:
+            raise CommandFailed(
+                f"{amount}, which is more than {most:,}. If that is what you mean, give {flag}"
+            )
+        loss = f"{amount}, and would be {task.action}d without point-in-time recovery to undo it"
+        demand_consent(loss, flag, self._err, is_given=most is not None or not counts.matched)
+
+    def _check_still_deleted(self, job: Job) -> None:
+        """Count the matches of a deletion whose result is a stored one. A rewind may have brought items back."""
+        matching = self.report.matching_now = self._count().matched
         if matching > self.report.counts.refused:
             raise CommandFailed(
                 f"{matching:,} items match now, and this run has deleted none, because the job {job.name} is"
@@ -233,6 +266,8 @@ class _Run:
         jobs = states.jobs()
         if (job := find_job(jobs, task, name)) is not None:
             return job
+        if task.action != COUNT:
+            self._demand_amount()
         name = name or default_name(task)
         for spent in (each for each in jobs if each.name == name):
             assert spent.action == DELETE, "only a deletion is repeated under its name"

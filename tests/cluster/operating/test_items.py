@@ -208,11 +208,11 @@ def test_a_user_needs_the_permissions_of_each_read_and_write_and_is_audited(
         key: KeyPair, *flags: str, pk: str = "mine", attribute: str = "n"
     ) -> tuple[int, str, str]:
         change = ("--update-expression", f"ADD {attribute} :one", *values(one=1, pk=pk))
-        query = ("--key-condition-expression", "pk = :pk")
+        query = ("--key-condition-expression", "pk = :pk", "--max-items=3")
         return quorate("items", "update", "tenants", *change, *query, *flags, key=key)
 
     assert update(reader)[0] == 3
-    mine = ("--key-condition-expression", "pk = :pk", *values(pk="mine"))
+    mine = ("--key-condition-expression", "pk = :pk", *values(pk="mine"), "--max-items=3")
     for code, _, err in (
         quorate("items", "count", "tenants", key=writer),
         quorate("items", "delete", "tenants", *mine, "--yes", key=writer),

@@ -122,15 +122,33 @@ class Served:
                 return items
             start = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
 
-    def items(self, *words: str, post: Post | None = None, out: io.StringIO | None = None) -> Ended:
-        """Run `quorate items`. Its requests go to `post`, if that is given."""
+    def items(
+        self,
+        *words: str,
+        post: Post | None = None,
+        out: io.StringIO | None = None,
+        has_recovery: bool = True,
+    ) -> Ended:
+        """Run `quorate items`. Its requests go to `post`, if that is given.
+
+        With `has_recovery`, it is told that the table has point-in-time recovery, so a job begins without a count.
+        """
+
+        def answer(operation: str, request: dict) -> tuple[int, bytes]:
+            if has_recovery and operation == "DescribeContinuousBackups":
+                status = {
+                    "PointInTimeRecoveryDescription": {"PointInTimeRecoveryStatus": "ENABLED"}
+                }
+                return 200, json.dumps({"ContinuousBackupsDescription": status}).encode()
+            return (post or self.post)(operation, request)
+
         endpoint = Endpoint(
             "http://localhost",
             HERE,
             KeyPair("test", "test"),
             threading.Event(),
             timing=self.clock.timing(),
-            transport=_Transport(post or self.post),
+            transport=_Transport(answer),
         )
         endpoint.hello = lambda: {"region": HERE}  # so that writes are pipelined
         out, err = out or io.StringIO(), io.StringIO()

@@ -102,6 +102,52 @@ def test_a_deletion_takes_what_matches_leaves_no_state_and_can_be_repeated(datab
     assert not database.scan(table)
 
 
+@pytest.mark.parametrize("action", [("delete",), ("update", "--update-expression=REMOVE n")])
+def test_without_recovery_a_selection_is_counted_first_and_needs_its_amount(database, action):
+    table = database.table(numbered())
+    words, before = (action[0], table, *action[1:], *ODD, "--yes"), database.scan(table)
+    for limit, has_recovery in (
+        ((), False),
+        (("--max-items=29",), False),
+        (("--max-items=29",), True),
+    ):
+        code, _, err = database.items(*words, *limit, has_recovery=has_recovery)
+        assert (code, "30 of the 60 items read match" in err) == (1, True), err
+        assert err.endswith("give --max-items 30\n")
+    assert database.scan(table) == before
+    assert database.items("jobs", table).out == f"{table} has no stored jobs\n"
+    ended = database.items(*words, "--max-items=30", has_recovery=False)
+    assert ended[:2] == (0, f"{table}: 30 {action[0]}d\n")
+
+
+def test_only_a_real_recovery_spares_the_amount_and_all_items_name_theirs(database):
+    table = database.table(numbered())
+    nothing = "delete", table, "--filter-expression=attribute_exists(absent)", "--yes"
+    assert database.items(*nothing, has_recovery=False).code == 0
+    on = {"PointInTimeRecoveryEnabled": True}
+    database.call("UpdateContinuousBackups", TableName=table, PointInTimeRecoverySpecification=on)
+
+    def denying(operation, request):
+        is_denied = operation == "DescribeContinuousBackups"
+        return error("AccessDeniedException") if is_denied else database.post(operation, request)
+
+    words = "delete", table, *ODD, "--yes"
+    assert "--max-items 30" in database.items(*words, post=denying, has_recovery=False).err
+    assert database.items(*words, has_recovery=False).code == 0
+    other = database.table(numbered(7))
+    ended = database.items("delete", other, "--all-items", "--yes", has_recovery=False)
+    assert (ended.code, "deletes all of about 7 items" in ended.err) == (0, True), ended
+
+
+def test_a_resumed_job_is_not_counted_again(database):
+    table = database.table(numbered())
+    words = "delete", table, *ODD, "--yes"
+    with mock.patch.object(JobTable, "store", side_effect=Killed), pytest.raises(Killed):
+        database.items(*words, "--max-items=30", has_recovery=False)
+    assert database.items(*words, has_recovery=False).code == 0
+    assert len(database.scan(table)) == 30
+
+
 def test_a_key_condition_makes_it_a_query_and_keys_of_every_type_resume(database):
     keys = [{"B": "AP8="}, {"B": "AQ=="}]
     items = [item(pk=pk, sk=sk, n=0) for pk in keys for sk in range(70)]
