@@ -61,8 +61,9 @@ class Options:
         lag_s: How long a write takes to reach the other table. None asks the replicator's state. With 0 nothing is
             on its way, so suspects are read once and nothing waits.
         repairs: Whether the target is repaired.
-        demand_consent: Gets the loss before a repair that no replicator justifies, and before one first deletes
-            from a table. It may raise `CommandFailed`.
+        demand_consent: Called before a repair that no replicator justifies, and before one first deletes from a
+            table. It gets the loss, the most items that the whole repair can change, and whether a replicator fills
+            the target. It may raise `CommandFailed`.
         expiries: The attributes of the two tables' time to live, if the caller knows them.
         gets_time_to_live: Whether the target is about to get the source's time to live, as in a switch. An item
             that the source has already deleted by it then counts as expired.
@@ -74,7 +75,7 @@ class Options:
     is_sparing: bool = False
     lag_s: float | None = None
     repairs: bool = False
-    demand_consent: Callable[[str], None] = lambda _: None
+    demand_consent: Callable[[str, int, bool], None] = lambda *_: None
     expiries: tuple[str, str] | None = None
     gets_time_to_live: bool = False
 
@@ -109,7 +110,7 @@ class Comparison:
         self._progress = progress
         self._timing = source.timing
         self._lock = threading.Lock()
-        self._scanned = [0, 0]
+        self._scanned, self._examined = [0, 0], 0
         self._replicators = Replicators(*self._tables)
         if options.repairs:
             self._replicators.check_repair()
@@ -206,7 +207,7 @@ class Comparison:
 
     def _begin(self) -> "closing[Digests]":
         self.result = Result(self.result.names)
-        self._scanned = [0, 0]
+        self._scanned, self._examined = [0, 0], 0
         source_expiry, target_expiry = self._expiries
         if target_expiry not in ("", source_expiry):
             self.result.notes.append(
@@ -225,7 +226,7 @@ class Comparison:
     def _conclude(self, digests: Digests) -> Result:
         result = self.result
         for group in _groups(self._suspects(digests)):
-            self._settle(group)
+            self._settle(group, digests)
             self._tell(f"{result.compared} items compared, {result.different} of them differ")
         if isinstance(self._lag, ReplicatorsLag) and self._lag.has_stopped:
             result.notes.append("the follower of this table is not running")
@@ -239,15 +240,16 @@ class Comparison:
             else:
                 yield pair.key
 
-    def _settle(self, keys: Sequence[bytes]) -> None:
+    def _settle(self, keys: Sequence[bytes], digests: Digests) -> None:
         """Examine a group of suspects, repair them if that is wanted, and add them to the result."""
         kinds = self._examiner.examine(keys)
+        self._examined += len(keys)
         self.result.counts.update(kinds.values())
         findings = self._name(kinds)
         differing = {key: kind for key, kind in kinds.items() if kind in DIFFERENCES}
         if not (self._options.repairs and differing):
             return
-        self._demand_consent()
+        self._demand_consent(digests)
         self._replicators.check_repair()  # again, because a switch may have happened during the scans
         guard = self._replicators.guard_repair
         refusals = repair(self._source, self._target, differing, self._options.parallel, guard)
@@ -260,21 +262,29 @@ class Comparison:
                 findings[key].is_repaired = is_repaired
                 findings[key].refusal = "" if is_repaired else refusals.get(key, "")
 
-    def _demand_consent(self) -> None:
+    def _demand_consent(self, digests: Digests) -> None:
         """Only a replicator proves which side is the copy, and not even that its further items are worthless."""
         result, target = self.result, self._target
-        extra, place = result.counts[Kind.EXTRA], f"{target.name} at {target.endpoint.url}"
-        if extra and not self._may_delete:
-            self._options.demand_consent(
-                f"the repair deletes at least {counted(extra, 'item')} of {place}, where"
-                f" {self._scanned[Side.TARGET]:,} were read. The source lacks them"
+        deletes = bool(result.counts[Kind.EXTRA]) and not self._may_delete
+        if self._may_write and not deletes:
+            return
+        is_followed = self._replicators.is_target_filled()
+        if deletes or not is_followed:
+            # Each suspect that has not been examined yet may differ too.
+            waiting = sum(not pair.is_equal for pair in digests.pairs()) - self._examined
+            items = result.different + result.repaired + waiting
+            loss = (
+                f"the repair changes {'up to ' * bool(waiting)}{counted(items, 'item')} of {target.name} at"
+                f" {target.endpoint.url}, where {self._scanned[Side.TARGET]:,} were read"
             )
+            if deletes:
+                loss += (
+                    f". It deletes at least {result.counts[Kind.EXTRA]:,}, which the source lacks"
+                )
+            else:
+                loss += ". It overwrites or brings back items of what may be the newer table"
+            self._options.demand_consent(loss, items, is_followed)
             self._may_delete = True
-        elif not (self._may_write or self._replicators.is_target_filled()):
-            self._options.demand_consent(
-                f"the repair overwrites or brings back at least {counted(result.different, 'item')} of {place},"
-                " which may be the newer table"
-            )
         self._may_write = True
 
     def _name(self, kinds: dict[bytes, Kind]) -> dict[bytes, Finding]:

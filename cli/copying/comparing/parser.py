@@ -5,7 +5,7 @@ import os
 import sys
 from typing import Any
 
-from cli.base.consent import add_consent
+from cli.base.consent import add_consent, add_max_items
 from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
 from runtime.settings.flags import seconds_or_none, whole_number
 
@@ -36,7 +36,14 @@ def add_compare(commands: Any) -> None:
     add_consent(
         parser, "--repair", "write and delete items of the target that differ from the source's"
     )
-    add_consent(parser, "--yes", "let --repair overwrite and delete without asking")
+    add_max_items(
+        parser, "let --repair overwrite and delete if at most N items of each table differ"
+    )
+    add_consent(
+        parser,
+        "--yes",
+        "let --repair delete any number of items from a table that a follower fills",
+    )
     add_dry_run(parser, "only name the items that --repair would write or delete")
     parser.add_argument(
         "--lag",

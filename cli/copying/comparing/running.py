@@ -7,6 +7,7 @@ from typing import TextIO
 from cli.base.consent import demand_consent
 from cli.base.escaping import printable
 from cli.base.failures import EXIT_INCOMPLETE, CommandFailed
+from cli.base.messages import tell
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, open_sides
@@ -60,9 +61,12 @@ def _results(
         raise CommandFailed("one table would be repaired from two")
     progress = ProgressLine(err, source.timing.monotonic_s)
 
-    def before_repair(loss: str) -> None:
+    def before_repair(loss: str, items: int, is_followed: bool) -> None:
         progress.clear()
-        demand_consent(loss, "--yes", err, is_given=flags.yes)
+        most = flags.max_items
+        if is_given := flags.yes and is_followed if most is None else items <= most:
+            tell(err, loss)
+        demand_consent(loss, f"--max-items {items}", err, is_given=is_given)
 
     if repairs := flags.repair and not flags.dry_run:
         announce_writes(target, flags, err)

@@ -76,7 +76,7 @@ def test_differences_are_named_and_repaired_through_throttling_and_lost_answers(
         sides[1].faults.disconnect(operation="UpdateItem", after=True, times=2),
         sides[1].faults.error(operation="PutItem", after=True, times=1),
     ]
-    assert compare(sides, "--lag", "0", "--repair", "--yes") == 0
+    assert compare(sides, "--lag", "0", "--repair", "--max-items=100") == 0
     assert all(fault.hits for fault in faults)
     assert capsys.readouterr().out.endswith("orders: equal: 61 items compared, 3 repaired\n")
     assert items(sides[1].client(), "orders") == items(sides[0].client(), "orders")
@@ -162,7 +162,7 @@ def test_replicas_of_a_global_table_are_compared_but_not_repaired(sides, capsys)
 def test_a_repair_that_is_terminated_leaves_no_mark(sides):
     fill(sides[0].client(), "orders", 400)
     sides[1].faults.delay(0.2, operation="PutItem")
-    command = [sys.executable, "-m", "admin", "compare", "--repair", "--yes", "--lag=0"]
+    command = [sys.executable, "-m", "admin", "compare", "--repair", "--max-items=340", "--lag=0"]
     command += ["--from", sides[0].endpoint, "--to", sides[1].endpoint]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         wait_until(lambda: len(sides[1].requests().where(operation="UpdateItem")), 60, "a mark")

@@ -13,6 +13,7 @@ import pytest
 from cli.client import exports
 from cli.client.endpoints import Refused
 from cli.client.pacing import Pace
+from cli.copying.comparing import comparison
 from cli.copying.following.replicator import Replicator
 from cli.main import main
 from tests.cluster.harness import ROOT
@@ -120,9 +121,19 @@ def test_a_repair_with_the_sides_exchanged_asks_a_person_and_refuses_a_script(si
         answer_on_a_terminal(patch, "\n")
         assert (sides.run(*repair, is_back=True), sides.counts()) == (1, [30, 0])
     assert (sides.run(*repair, is_back=True), sides.counts()) == (1, [30, 0])
-    assert "the repair deletes at least 30 items" in sides.err
-    assert sides.err.endswith("give --yes\n")
-    assert (sides.run(*repair, "--yes", is_back=True), sides.counts()) == (0, [0, 0])
+    assert "the repair changes 30 items" in sides.err
+    for consent in ("--yes", "--max-items=29"):
+        assert (sides.run(*repair, consent, is_back=True), sides.counts()) == (1, [30, 0])
+        assert sides.err.endswith("give --max-items 30\n")
+    assert (sides.run(*repair, "--max-items=30", is_back=True), sides.counts()) == (0, [0, 0])
+
+
+def test_the_consent_to_a_repair_covers_all_its_groups(sides, monkeypatch):
+    monkeypatch.setattr(comparison, "GROUP_BYTES", 4000)
+    repair = "compare", "--repair", "--lag=0"
+    assert (sides.run(*repair, "--max-items=29", is_back=True), sides.counts()) == (1, [30, 0])
+    assert "changes up to 30 items" in sides.err
+    assert (sides.run(*repair, "--max-items=30", is_back=True), sides.counts()) == (0, [0, 0])
 
 
 @pytest.mark.parametrize("slip", ["deletes", "overwrites", "brings back"])
@@ -139,7 +150,7 @@ def test_a_repair_without_a_terminal_changes_none_of_200_items(sides, slip):
     assert sides.run("compare", "--repair", "--lag=0", is_back=True) == 1
     assert (len(before), items(written, "orders")) == (200, before)
     assert slip in sides.err
-    assert sides.err.endswith("give --yes\n")
+    assert sides.err.endswith("give --max-items 200\n")
 
 
 def test_exports_that_are_applied_again_undo_no_write_of_a_client(sides, tmp_path, capsys):
