@@ -183,7 +183,10 @@ def _abandon_changes(flags: argparse.Namespace) -> int:
     from cli.regions.running import abandon_changes
 
     return run_at_admin(
-        flags, lambda admin: abandon_changes(admin, flags.table, as_json=flags.json, out=sys.stdout)
+        flags,
+        lambda admin: abandon_changes(
+            admin, flags.table, as_json=flags.json, out=sys.stdout, err=sys.stderr
+        ),
     )
 
 

@@ -9,6 +9,7 @@ import grpc
 
 from admin.control.regions.verdicts import UP_TO_DATE
 from admin.control.regions.wording import show_age, show_proof, show_state, worst_first
+from cli.base.messages import tell
 from cli.base.progress import ProgressLine
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget
@@ -257,12 +258,24 @@ def replace_region(admin: AdminTarget, old: str, new: str, *, as_json: bool, out
         )
 
 
-def abandon_changes(admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO) -> None:
+def abandon_changes(
+    admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO, err: TextIO
+) -> None:
     """Let the deletion of a table's replica end without the changes that it waits for.
 
     Raises:
         Failed: The admin refused; the message says why.
     """
+    asked = admin_pb2.RegionsRequest(table_name=table_name)
+    for region in ask_admin(admin, lambda stub: stub.Regions(asked, timeout=TIMEOUT_S)).regions:
+        for replica in (each for each in region.replicas if each.table_name == table_name):
+            lacks = "at least " * bool(replica.silent_partitions) + counted(
+                replica.pending_changes, "change"
+            )
+            tell(
+                err,
+                f"{region.name} lacks {lacks} of {table_name} here; its own unsent ones are not counted",
+            )
     request = admin_pb2.AbandonChangesRequest(table_name=table_name)
     answer: admin_pb2.AbandonChangesResponse = ask_admin(
         admin, lambda stub: stub.AbandonChanges(request, timeout=TIMEOUT_S)

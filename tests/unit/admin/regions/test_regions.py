@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from dataclasses import replace
 from unittest import mock
 
@@ -211,7 +212,9 @@ def test_the_changes_of_one_table_are_abandoned(capsys, dropped):
             control.change(replication=going, status="UPDATING")
         await control.until(lambda view: any(map(waiting_reason, view.jobs.values())))
         assert await regions("abandon-changes", "orders") == 0
-        assert f"orders no longer waits for {THERE}" in capsys.readouterr().out
+        out, err = capsys.readouterr()
+        assert f"orders no longer waits for {THERE}" in out
+        assert re.search(rf"{THERE} lacks (at least )?\d+ changes of orders", err)
         await control.until(lambda view: not view.jobs)
         left = [table.replication for table in control.catalog.view.tables.values()]
         assert left == ([] if dropped == HERE else [None])
