@@ -5,7 +5,7 @@ import sys
 from functools import partial
 from typing import Any, Final
 
-from cli.base.consent import add_consent
+from cli.base.consent import add_consent, add_max_items
 from cli.base.failures import CommandFailed
 from cli.base.times import time_flag
 from cli.connecting.flags import add_asked, changes_cluster, find_admin
@@ -169,6 +169,9 @@ def _add_listing(commands: Any) -> None:
         help="delete a cluster backup with the backups of its tables, or a system backup that the store has lost",
     )
     consenting(selecting(delete))
+    add_max_items(
+        parser, "let --delete take the last backup of deleted tables with at most N items"
+    )
     changes_cluster(parser, lambda flags: flags.delete)
 
 

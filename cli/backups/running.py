@@ -160,8 +160,18 @@ class _Command:
         return backup_exit_code(backup)
 
     def _delete(self) -> int:
-        request = admin_pb2.DeleteClusterBackupRequest(backup=self.flags.delete)
-        backup = self._ask(lambda stub: stub.DeleteClusterBackup(request, timeout=TIMEOUT_S))
+        def ask(named: str, *, only_checks: bool) -> Any:
+            request = admin_pb2.DeleteClusterBackupRequest(
+                backup=named, max_items=self.flags.max_items, only_checks=only_checks
+            )
+            return self._ask(lambda stub: stub.DeleteClusterBackup(request, timeout=TIMEOUT_S))
+
+        backup = ask(self.flags.delete, only_checks=True)
+        if backup.tables:
+            size = f"{counted(backup.tables, 'table')} with {counted(backup.item_count, 'item')}"
+            self.tell(f"{backup.name} has {size}")
+        if backup.status != "DELETING":
+            backup = ask(backup.backup_id, only_checks=False)
         kind = "system" if backup.name.endswith("$DeletedTableBackup") else "cluster"
         self._show(
             plain(backup), f"{kind} backup {backup.name} ({backup.backup_id}) is being deleted"

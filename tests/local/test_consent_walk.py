@@ -89,9 +89,10 @@ COMMANDS = {
         shown_by="local/encryption/test_removing_keys.py::test_another_clusters_key_is_adopted_only_by_its_id",
     ),
     "backups": under_flag(
-        "--delete", shown_by="local/test_consent_walk.py::test_no_variable_gives_consent"
+        "--max-items",
+        shown_by="local/backups/test_cluster_backups.py::test_the_last_backup_of_a_deleted_table_goes_only_with_its_number_of_items",
     ),
-    "compare": under_flag("--yes", f"{{empty}}={{table}} --repair --lag=0 {SIDES}"),
+    "compare": under_flag("--max-items", f"{{empty}}={{table}} --repair --yes --lag=0 {SIDES}"),
     "copy": under_flag("--into-existing", f"{{other}}={{table}} {SIDES}"),
     "encryption": under_flag(
         "--yes",

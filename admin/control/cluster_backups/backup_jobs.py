@@ -29,6 +29,7 @@ from catalog.job_kinds import CLUSTER_BACKUP
 from catalog.json_rows import table_of_text, table_text
 from catalog.rows import JobRow, TableRow
 from catalog.tables.system_tables import users_tables
+from datamodel.plurals import counted
 from datamodel.stored_times import is_in_future
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchanged, update
@@ -49,6 +50,25 @@ def parts_of(view: CatalogView, row: ClusterBackupRow) -> list[BackupRow]:
     rows = view.rows(BackupRow).values()
     return [
         each for each in rows if each.cluster_backup == row.backup_id and each.status != "DELETED"
+    ]
+
+
+def last_copies(view: CatalogView, row: ClusterBackupRow) -> list[BackupRow]:
+    """Return the parts of a cluster backup whose tables are deleted, and have no other backup that stays."""
+    wholes = view.rows(ClusterBackupRow)
+    kept = {each.backup_id for each in wholes.values() if each.status == "AVAILABLE"}
+    if row.backup_id not in kept:
+        return []
+    kept = {"", *kept} - {row.backup_id}
+    tables = [each for each in view.tables.values() if each.status != "DELETING"]
+    elsewhere = {table_id for each in tables for table_id in (each.table_id, each.converted_from)}
+    elsewhere.update(
+        each.table_id
+        for each in view.rows(BackupRow).values()
+        if each.status == "AVAILABLE" and each.cluster_backup in kept
+    )
+    return [
+        each for each in parts_of(view, row) if each.item_count and each.table_id not in elsewhere
     ]
 
 
@@ -116,15 +136,21 @@ class BackupJobs:
             await self._catalog.write([insert(row), insert(self._job(row))])
         return row
 
-    async def delete(self, named: str) -> ClusterBackupRow:
-        """Start deleting the cluster backup with that name or id. Raises `Refused` or `CatalogUnavailable`."""
+    async def delete(
+        self, named: str, max_items: int | None = None, *, only_checks: bool = False
+    ) -> ClusterBackupRow:
+        """Start deleting the cluster backup with that name or id. Raises `Refused` or `CatalogUnavailable`.
+
+        `max_items` is the most items of deleted tables that may lose their last backup; None: any number.
+        """
 
         async def plan() -> WritePlan[ClusterBackupRow]:
             rows = await self._catalog.fetch_all(ClusterBackupRow)
             found = [row for row in rows if named in (row.name, row.backup_id)]
             found = [row for row in found if row.status != "DELETING"] or found[:1]
             if not found:
-                return await self._give_up_system_backup(named)
+                writes, shown = await self._give_up_system_backup(named)
+                return ([], replace(shown, status="AVAILABLE")) if only_checks else (writes, shown)
             if len(found) > 1:
                 ids = some(row.backup_id for row in found)
                 raise Refused(f"several cluster backups are named {named}; give the id: {ids}")
@@ -132,7 +158,14 @@ class BackupJobs:
             await self._catalog.catch_up()
             if readers := self._readers(row):
                 raise Refused(f"cluster backup {row.name} is being restored, into {some(readers)}")
-            return await self._plan_deletion(row)
+            last = last_copies(self._catalog.view, row)
+            items = sum(each.item_count for each in last)
+            if max_items is not None and items > max_items:
+                raise Refused(
+                    f"cluster backup {row.name} is the last backup of {counted(items, 'item')} of deleted tables:"
+                    f" {some(each.table_name for each in last)}. If you mean to lose them, give --max-items {items}"
+                )
+            return ([], row) if only_checks else await self._plan_deletion(row)
 
         return await self._catalog.change(plan, ATTEMPTS_MAX)
 

@@ -38,7 +38,9 @@ class BackupMethods:
     ) -> admin_pb2.ClusterBackup:
         """Begin to delete a cluster backup."""
         async with _refusals(context):
-            row = await self.cluster_backups.backups.delete(request.backup)
+            row = await self.cluster_backups.backups.delete(
+                request.backup, request.max_items, only_checks=request.only_checks
+            )
         return self._shown(row)
 
     async def RestoreCluster(  # noqa: N802

@@ -392,6 +392,27 @@ async def test_jobs_go_on_after_every_write_and_when_the_store_is_back(tmp_path)
 
 
 @on_loop
+async def test_the_last_backup_of_a_deleted_table_goes_only_with_its_number_of_items(tmp_path):
+    async with operated(tmp_path) as old:
+        for name in ("gone", "kept"):
+            await old.call("CreateTable", **create_request(name, "S"))
+            await old.put(name, "a", "b", "c")
+        for name in ("monday", "tuesday"):
+            await old.done("backup", name)
+        await old.call("DeleteTable", TableName="gone")
+        await old.until(lambda view: "gone" not in view.tables)
+        await old.call("CreateTable", **create_request("gone", "S"))
+        ran = await old.quorate("backups", "--delete", "monday")
+        assert (ran.code, "monday has 2 tables with 6 items" in ran.err) == (0, True), ran
+        for limit in ((), ("--max-items=2",)):
+            said = await old.refused("backups", "--delete", "tuesday", *limit)
+            assert "last backup of 3 items of deleted tables: gone." in said
+        assert (await old.done("backups", "verify", "tuesday"))[0]
+        await old.done("backups", "--delete", "tuesday", "--max-items=3")
+        await old.until(lambda view: not view.rows(ClusterBackupRow))
+
+
+@on_loop
 async def test_status_names_an_archive_that_stands_still(tmp_path):
     async with operated(tmp_path) as context:
         assert (await context.done("backup"))["tables"] == 0

@@ -313,7 +313,7 @@ class Operator:
             if each.store_prefix == self.store_prefix and not each.table
         ]:
             self.backups.remove(own[0])
-            self.site.quorate("backups", "--delete", own[0].backup_id)
+            self.site.quorate("backups", "--delete", own[0].backup_id, f"--max-items={10**9}")
 
     def give_up_windows(self, encryption, tables):
         """Switch point-in-time recovery off for those of `tables` whose windows `quorate encryption` misses."""
@@ -338,7 +338,7 @@ class Operator:
                     continue
                 self.backups = [each for each in self.backups if each.backup_id != backup_id]
                 if kind == "cluster_backups" or shown["backup_type"] == "SYSTEM":
-                    self.site.quorate("backups", "--delete", backup_id)
+                    self.site.quorate("backups", "--delete", backup_id, f"--max-items={10**9}")
                 else:
                     table = f"arn:aws:dynamodb:{REGION}:{ACCOUNT}:table/{shown['table_name']}"
                     self.site.attempt("DeleteBackup", BackupArn=f"{table}/backup/{backup_id}")
