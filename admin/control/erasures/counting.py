@@ -11,7 +11,7 @@ from typing import Final
 
 from catalog.erasures.counts import Count
 from datamodel.items.attribute_values import AttributeValue
-from datamodel.items.erased_keys import ErasureRule
+from datamodel.items.erased_keys import ErasureRule, Matcher, ranges_to_read
 from datamodel.items.key_encoding import collection_range, key_bytes, table_range
 from datamodel.items.partial_items import open_item
 from proto.wire.messages import Stats, StatsReply
@@ -20,7 +20,9 @@ from runtime.cluster.table_client import TableClient
 
 PAGE_ITEMS: Final = 500
 PAGE_BYTES: Final = 256 << 10
-"""A page ends at either limit. The admin matches it in one turn of its loop."""
+"""A page ends at either limit."""
+TURN_S: Final = 0.005
+"""How long a report matches keys without a break. Each erasure of 1.0.0rc2 has its own salt, and adds to that."""
 
 
 class ItemCounter:
@@ -36,28 +38,37 @@ class ItemCounter:
         """Return what these normal values match."""
         table, schema = self._table, self._table.key_schema
         count = Count(schema.partition_type, [*map(key_bytes, keys)], [*map(key_bytes, prefixes)])
-        places = None if prefixes else {collection_range(table.table_id, schema, e) for e in keys}
-        async for page in self._pages(places):
+        places = sorted({collection_range(table.table_id, schema, each) for each in keys})
+        async for page in self._pages([table_range(table.table_id)] if prefixes else places):
             count.table_items += len(page)
             for value, _ in page:
                 count.add(key_bytes(value))
-        if places is not None:
+        if not prefixes:
             count.table_items = max(count.table_items, await self._item_count())
         return count
 
     async def remaining(self, rules: Sequence[ErasureRule]) -> list[tuple[int, int]]:
-        """Return for each erasure the erased items that the table has, and those that were written later."""
-        client, left, later = self._client, Counter[int](), Counter[int]()
-        versions = VersionReader(client.catalog, client.client, self._table, self._now)
-        short = TableKeys(self._table.table_id).short
+        """Return for each erasure the erased items that the table has, and those that were written later.
+
+        Several erasures take one read of the table, since their places grow with the table's history.
+        """
+        client, table, left, later = self._client, self._table, Counter[int](), Counter[int]()
+        versions = VersionReader(client.catalog, client.client, table, self._now)
+        short = TableKeys(table.table_id).short
+        matcher = Matcher((rule.keys, number) for number, rule in enumerate(rules))
+        ranges = [table_range(table.table_id)]
+        if len(rules) == 1:
+            ranges = ranges_to_read(table.table_id, table.key_schema, [rules[0].keys])
         last: AttributeValue = {}
         numbers: Sequence[int] = ()
-        async for page in self._pages(None):
-            found = {}
+        async for page in self._pages(ranges):
+            found, began = {}, self._now()
             for value, body in page:
                 if value != last:
-                    last = value
-                    numbers = [n for n, each in enumerate(rules) if each.keys.matches(value)]
+                    last, numbers = value, matcher.matching(value)
+                    if self._now() - began > TURN_S:
+                        await asyncio.sleep(0)
+                        began = self._now()
                 if numbers:
                     found[short(client.key_of(body))] = numbers
             try:
@@ -70,11 +81,11 @@ class ItemCounter:
         return [(left[number], later[number]) for number in range(len(rules))]
 
     async def _pages(
-        self, places: Iterable[tuple[bytes, bytes]] | None
+        self, ranges: Iterable[tuple[bytes, bytes]]
     ) -> AsyncIterator[list[tuple[AttributeValue, bytes]]]:
-        """Yield the partition key and the body of each item in some key ranges, or else in the table."""
+        """Yield the partition key and the body of each item in some key ranges."""
         name = self._table.key_schema.partition_name
-        for first, end in [table_range(self._table.table_id)] if places is None else sorted(places):
+        for first, end in ranges:
             start = first
             while start < end:
                 began = self._now()

@@ -1,18 +1,21 @@
-"""Lists what still holds erased items outside the backup store, and until when.
+"""Lists what still holds erased items, and until when. `backups/erasures/holders.py` looks into the backup store.
 
-Nothing is read: whatever has received the table's items up to the erasure counts as a holder.
+No item is read: whatever has received the table's items up to the erasure counts as a holder.
 """
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from admin.control.backups.erasures.holders import Holder
 from admin.control.erasures.eraser import Retentions
 from catalog.erasures.rows import ErasureRow, ProgressRow
 from catalog.erasures.sharing import other_regions, region_states, unconfirmed_regions
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from catalog.triggers.rows import DestinationRow, MappingRow
 from proto.admin_pb2 import ErasureHolder
+from runtime.archive.formats import Damaged
 from runtime.cluster.catalog_view import CatalogView
+from runtime.objects.store import StoreError
 from runtime.settings.audit import OFF
 
 
@@ -86,6 +89,38 @@ class LiveHolders:
         for region in table.replication.peers:
             state = "has not confirmed" if region in silent else "has its own report"
             yield ErasureHolder(kind="region", name=f"{region} {state}")
+
+
+async def stored_holders(
+    rows: Sequence[ErasureRow], find: Callable[[ErasureRow], Awaitable[list[Holder]]]
+) -> dict[str, list[ErasureHolder]]:
+    """Return what `find` finds in the backup store for each of a table's erasures, by their ids.
+
+    What holds an erasure's items holds those of all later ones too. So if two erasures have the same holders, with
+    the same last days, the store is not read for those between them.
+    """
+
+    async def read(row: ErasureRow) -> list[ErasureHolder]:
+        try:
+            return [ErasureHolder(**each._asdict()) for each in await find(row)]
+        except (StoreError, Damaged) as error:
+            return [ErasureHolder(kind="backup store", name=f"cannot be read: {error}")]
+
+    def days(row: ErasureRow) -> list[tuple[str, str, int]]:
+        return [(e.kind, e.name, e.last_ms // MS_PER_DAY) for e in found[row.erasure_id]]
+
+    found: dict[str, list[ErasureHolder]] = {}
+    spans = [sorted(rows, key=lambda row: row.at_us)]
+    while spans:
+        span = spans.pop()
+        for row in (span[0], span[-1]):
+            if row.erasure_id not in found:
+                found[row.erasure_id] = await read(row)
+        if days(span[0]) == days(span[-1]):
+            found |= {row.erasure_id: found[span[-1].erasure_id] for row in span[1:]}
+        elif (middle := len(span) // 2) < len(span) - 1:
+            spans += span[: middle + 1], span[middle:]
+    return found
 
 
 def silent_regions(table: TableDescription, row: ErasureRow, progress: ProgressRow) -> list[str]:

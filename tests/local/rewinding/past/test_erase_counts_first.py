@@ -5,10 +5,12 @@ import json
 import logging
 import sys
 from base64 import b64encode
+from unittest import mock
 
 import pytest
 
 from admin.control.erasures import counting
+from admin.control.erasures.eraser import Eraser
 from cli.erasing import running
 from cli.operating.partitions import Failed, ask_admin
 from proto.admin_pb2 import EraseRequest
@@ -17,7 +19,7 @@ from runtime.cluster.table_client import TableClient
 from tests.conformance.tables import create_request
 from tests.local.permissions.harness import ACCOUNT, allow
 from tests.local.rewinding.past.test_erase import erased, filled, keys_in
-from tests.support.erasing import erase_arguments
+from tests.support.erasing import erase_arguments, erase_fields
 from tests.support.keyed_tables import settled
 from tests.support.waiting import wait_until
 
@@ -201,3 +203,49 @@ def test_a_count_reads_only_a_whole_keys_items_and_the_table_once_for_all_prefix
     prefixes = (f"--partition-key-prefix=tenant-{number}#" for number in range(10))
     assert served.quorate("erase", untouched, *prefixes, "--dry-run").code == 3
     assert sum(items_read) == 4 + 140
+
+
+def test_an_erasure_of_a_whole_key_reads_no_other_items(served, items_read):
+    table = tenants(served)
+    (erasure,) = erased(served, table, "--partition-key=tenant-4#a", "--max-items=4")
+    assert (erasure["deleted"], erasure["left"], sum(items_read)) == (4, 0, 8)
+
+
+def test_a_report_reads_the_table_once_and_the_store_only_where_holders_differ(
+    served, items_read, monkeypatch
+):
+    table, looks = tenants(served), []
+
+    def erase_each(keys):
+        for key in keys:
+            call(served, **erase_fields(table, keys=[key]))
+        wait_until(lambda: served.quorate("erase", table, "--report").code == 0, 60, "the end")
+
+    erase_each(TENANTS[:12])
+    served.dynamodb.create_backup(TableName=table, BackupName="between")
+    wait_until(
+        lambda: "AVAILABLE" in str(served.dynamodb.list_backups(TableName=table)), 60, "the backup"
+    )
+    erase_each(TENANTS[12:32])
+    served.dynamodb.put_item(TableName=table, Item={"pk": {"S": TENANTS[3]}, "sk": {"S": "1"}})
+    service = served.server.admin.api._erasures
+    find = service._stored_holders
+    monkeypatch.setattr(service, "_stored_holders", lambda row: looks.append(row) or find(row))
+    items_read.clear()
+    erasures = erased(served, table, "--report")
+    assert (sum(items_read), len(looks) < 12) == (8 // 2 * 7 + 1, True)
+    assert [each["written_later"] for each in erasures] == [n == 3 for n in range(32)]
+    for each in erasures:
+        (alone,) = erased(served, table, "--report", each["id"])
+        assert alone == each
+    assert ["between" in str(each["holders"]) for each in erasures[12:]] == [True] * 20
+
+
+def test_a_report_finds_an_item_that_is_not_deleted_yet(served, monkeypatch):
+    table = filled(served, "S", ["a#1", "a#2", "b"])
+    with monkeypatch.context() as patch:
+        patch.setattr(Eraser, "reconcile", mock.AsyncMock())
+        for request in ({"keys": ["b"]}, {"prefixes": ["a#"]}):
+            call(served, **erase_fields(table, **request))
+        ran = served.quorate("erase", table, "--report", "--json")
+        assert (ran.code, [each["left"] for each in json.loads(ran.out)["erasures"]]) == (1, [1, 2])
