@@ -1,5 +1,6 @@
 """Erasures: the records of what `quorate erase` has erased, which outlive the items and their table.
 
 Read `rows.py` first, then `sharing.py`: what a table's row has of them, for its partitions and its other regions.
+`relatives.py` finds the table that a request names, and the tables that have history in common with it.
 `counts.py` has what an erasure would take, and the rules that refuse a key or a prefix.
 """

@@ -1,8 +1,10 @@
 """The record of an erasure, and which items it erases. Rows are stored as JSON (`json_rows`), and never removed.
 
-A record hangs on the table's *name*. Only that is the same after a key conversion, in every region, on a new
-cluster and after the table is deleted. A later table of the name loses nothing, since its writes are later. A load
-into another name obeys the records of both names.
+A record belongs to the table with its TableIds. It deletes from that table alone, and filters that table's past
+and the others that it lists. Its table's name only says where to look for it. No record bans a key.
+
+A record of 1.0.0rc2 has no TableIds. It deletes from the table that had its name, and filters what was archived
+under that name up to its time.
 """
 
 from collections.abc import Iterable
@@ -10,6 +12,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from catalog.json_rows import json_row_kind
+from catalog.tables.lineage import Past, past_of
+from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.erased_keys import ErasedKeys
 
@@ -31,6 +35,9 @@ class ErasureRow:
             are deleted from the live table.
         ended_us: The time that it had when it first ended; 0 until then. If `at_us` is later, it was repeated
             because the table was set back. States between the two can have both erased items and later writes.
+        uuids: The TableIds that its table has had.
+        pasts: What else it filters: the ancestors that the request has named, and the table's former
+            states in other clusters.
     """
 
     table_name: str
@@ -42,6 +49,8 @@ class ErasureRow:
     regions: tuple[str, ...] = ()
     cuts: tuple[tuple[str, int], ...] = ()
     ended_us: int = 0
+    uuids: tuple[str, ...] = ()
+    pasts: tuple[Past, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,10 +98,56 @@ def rows_prefix(table_name: str) -> str:
     return f"{table_name}/"
 
 
+def pasts_of(table: TableDescription) -> list[Past]:
+    """Return a table's own past under each TableId that it has had, the present one first."""
+    former = table.lineage.former
+    pasts = [past_of(table.uuid, table.key_schema.secret), *former]
+    if table.former_uuid and all(each.uuid != table.former_uuid for each in former):
+        pasts.append(past_of(table.former_uuid, b""))  # 1.0.0rc2 has converted its plain keys
+    return pasts
+
+
+def uuids_of(table: TableDescription) -> set[str]:
+    """Return the TableIds that a table has had."""
+    return {table.uuid, table.former_uuid, *(each.uuid for each in table.lineage.former)} - {""}
+
+
+def with_identity(row: ErasureRow, table: TableDescription) -> ErasureRow:
+    """Return a record that belongs to this table, and to any that it belonged to before."""
+    elsewhere = (each for each in table.lineage.former if each.until_us)
+    return replace(
+        row,
+        uuids=tuple(sorted({*row.uuids, *uuids_of(table)})),
+        pasts=tuple(dict.fromkeys((*row.pasts, *elsewhere))),
+    )
+
+
+def is_of(row: ErasureRow, table: TableDescription) -> bool:
+    """Whether a record is that of an erasure from this table, which may be a deleted one."""
+    if row.uuids or row.pasts:
+        return not uuids_of(table).isdisjoint(row.uuids)
+    # A later table of the name has none of its items, unless other regions have filled it.
+    is_earlier = table.created_ms * 1000 <= row.at_us
+    return row.table_name == table.name and (is_earlier or table.replication is not None)
+
+
+def deletes_from(row: ErasureRow, table: TableDescription | None, table_id: int = 0) -> bool:
+    """Whether a record deletes from a table's partitions in this cluster. `table_id` is that of its progress."""
+    if table is None or table.is_remote:
+        return False
+    return is_of(row, table) or (not row.uuids and table.table_id == table_id)
+
+
 def combined(one: ErasureRow, other: ErasureRow) -> ErasureRow:
-    """Return a record with what another copy of it knows: the later time, and the earlier end."""
+    """Return a record with what another copy of it knows: the later time, the earlier end, and all TableIds."""
     ended_us = min(filter(None, (one.ended_us, other.ended_us)), default=0)
-    return replace(one, at_us=max(one.at_us, other.at_us), ended_us=ended_us)
+    return replace(
+        one,
+        at_us=max(one.at_us, other.at_us),
+        ended_us=ended_us,
+        uuids=tuple(sorted({*one.uuids, *other.uuids})),
+        pasts=tuple(dict.fromkeys((*one.pasts, *other.pasts))),
+    )
 
 
 def erases_key(erasures: Iterable[ErasureRow], value: AttributeValue, written_us: int) -> bool:

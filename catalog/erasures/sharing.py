@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from catalog.erasures.rows import ErasureRow, ProgressRow, row_name
+from catalog.erasures.rows import ErasureRow, ProgressRow, row_name, with_identity
 from catalog.global_tables.shared_settings import ERASURE, of_region, with_settings
 from catalog.regions import region_number
 from catalog.rows import SettingRow
@@ -86,7 +86,8 @@ def shared_records(table: TableDescription) -> Iterator[ErasureRow]:
         if "@" not in name:
             keys, asked_us, regions = msgspec.json.decode(value, type=_Record)
             erasure_id = name.removeprefix(ERASURE)
-            yield ErasureRow(table.name, erasure_id, keys, asked_us, 1, asked_us, regions)
+            row = ErasureRow(table.name, erasure_id, keys, asked_us, 1, asked_us, regions)
+            yield with_identity(row, table)
 
 
 def with_known_cuts(

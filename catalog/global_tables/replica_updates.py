@@ -358,6 +358,7 @@ def replica_of(
         converts_to=0,
         converted_from=0,
         former_uuid="",
+        lineage=replace(table.lineage, former=()),
         erasing=(),  # each region makes its own rules of the shared records
         quarantine=None,  # only the recovered region has the job that ends it
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,

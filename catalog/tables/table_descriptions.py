@@ -19,6 +19,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 from catalog.regions import Replication
 from catalog.stretch import Quarantine, StrongTable
 from catalog.tables.encryption import Encryption, KeyName, render_encryption
+from catalog.tables.lineage import NO_LINEAGE, Lineage
 from datamodel.api.stream_arns import split_stream_arn
 from datamodel.api.table_names import (
     TABLE_ARN,
@@ -137,6 +138,7 @@ class TableDescription:
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
         converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
+        lineage: Its earlier TableIds, and the tables that it was restored from.
         erasing: The rules of its unfinished erasures.
     """
 
@@ -190,6 +192,7 @@ class TableDescription:
     may_have_old_scans: bool = False
     is_warm_asked: bool = False
     erasing: tuple[ErasureRule, ...] = ()
+    lineage: Lineage = NO_LINEAGE
 
     @property
     def is_copied(self) -> bool:

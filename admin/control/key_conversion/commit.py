@@ -16,6 +16,7 @@ from admin.control.conversions.successors import succeed_stream
 from catalog.backups.key_conversions import converted_archives
 from catalog.backups.recovery import is_on
 from catalog.backups.rows import ArchiveRow, row_name
+from catalog.erasures.rows import pasts_of
 from catalog.global_tables.key_secrets import is_joining
 from catalog.insight_rows import InsightRow
 from catalog.jobs import rules_job
@@ -84,6 +85,7 @@ def _converted_row(
         converted_from=table.table_id,
         keys_converted_ms=now_ms,
         former_uuid=table.uuid,
+        lineage=replace(table.lineage, former=tuple(pasts_of(table))),
         may_have_old_scans=not is_joining(table),
         version=max(table.version, copy.version) + 1,
         rules_version=max(table.rules_version, copy.rules_version) + 1,

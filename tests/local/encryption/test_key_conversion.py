@@ -238,6 +238,7 @@ def check_fields(old, new):
             "converted_from",
             "keys_converted_ms",
             "former_uuid",
+            "lineage",
             "may_have_old_scans",
         ),
     }
