@@ -23,6 +23,7 @@ from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
 from admin.triggers.targets.kafka import TOO_LARGE, Fence, Producer
+from admin.triggers.targets.truncating import truncated
 from catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
@@ -130,6 +131,9 @@ class Destination(Target):
         errors = dict(
             zip(places, await self._put([batch.changes[each] for each in places]), strict=True)
         )
+        for place in places:
+            if errors[place] == TOO_LARGE:
+                errors[place] = await self._put_truncated(batch.changes[place])
         # `errors` has "" for a change that has arrived, and nothing for one that was not sent.
         done = next(place for place in count() if errors.get(place) != "")
         error = errors.get(done, "")
@@ -139,6 +143,19 @@ class Destination(Target):
             further=[place for place in places if place > done and not errors[place]],
             is_too_large=error == TOO_LARGE,
         )
+
+    async def _put_truncated(self, change: Change) -> str:
+        """Send as much of a change as the stream or topic takes, and return the error."""
+        for data in truncated(change, is_debezium=self._address.is_debezium):
+            try:
+                (error,) = await self._put([change._replace(data=data)])
+            except RequestTooLarge:
+                continue
+            except TriggerError as failure:  # the others have arrived, and must not be sent again
+                return str(failure).removeprefix(f"{self._address.arn}: ")
+            if error != TOO_LARGE:
+                return error
+        return TOO_LARGE
 
     async def give_up(self, given_up: GivenUp, batch: Batch, last: Outcome, attempts: int) -> None:
         """See `Target`."""
@@ -288,7 +305,7 @@ class KafkaTopic(Destination):
         results = await self._producer.send(topic, [(each.key, each.data) for each in changes])
         errors = {each.key: error for each, error in zip(changes, results, strict=True)}
         # With a tombstone, a compacted topic forgets the item. It must come after the change, whatever is retried.
-        removed = [c.key for c in changes if c.is_removal and errors[c.key] in ("", TOO_LARGE)]
+        removed = [c.key for c in changes if c.is_removal and not errors[c.key]]
         if self._address.is_debezium and removed:
             results = await self._producer.send(topic, [(key, None) for key in removed])
             errors |= {key: error for key, error in zip(removed, results, strict=True) if error}

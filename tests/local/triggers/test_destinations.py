@@ -94,6 +94,31 @@ def described(db, client):
     ]
 
 
+def test_a_change_beyond_the_streams_limit_arrives_with_smaller_images(db, client, kinesis):
+    named, read = kinesis
+    create_table(client, stream=None)
+    client.enable_kinesis_streaming_destination(**named)
+    db.triggers.wait()
+    key = {"pk": {"S": "a"}}
+    for size in (280_000, 280_001, 330_000):  # Base64 twice makes 1 MiB of 590,000 bytes
+        put(client, "a", raw={"B": bytes(size)})
+    put(client, "a", text={"S": "\1" * 300_000})  # six bytes each in JSON
+    client.delete_item(TableName="orders", Key=key)
+    db.triggers.wait()
+    records = read()
+    assert [(each["eventName"], each.get("truncated")) for each in records] == [
+        ("INSERT", None),
+        ("MODIFY", None),
+        ("MODIFY", ["OldImage"]),
+        ("MODIFY", ["OldImage", "NewImage"]),
+        ("REMOVE", ["OldImage"]),
+    ]
+    changes = [each["dynamodb"] for each in records[2:]]
+    assert b64decode(b64decode(changes[0]["NewImage"]["raw"]["B"])) == bytes(330_000)
+    assert all(each["OldImage"] == each["Keys"] == key for each in changes)
+    assert "NewImage" not in changes[1]
+
+
 def test_kinesis_gets_both_images_whatever_the_tables_stream_is(db, client, kinesis, client_of):
     (named, read), streams = kinesis, client_of("dynamodbstreams")
     create_table(client, stream=None)
@@ -184,15 +209,19 @@ def test_the_states_of_a_destination(db, client, stream, kinesis):
     assert described(db, client) == []
 
 
-def test_a_record_beyond_the_limit_is_skipped(db, client, stream, kinesis, broker):
+def test_a_record_beyond_the_limit_is_alike_in_both(db, client, stream, kinesis, broker):
     client.enable_kinesis_streaming_destination(**kinesis[0])
     client.enable_kinesis_streaming_destination(TableName="orders", StreamArn=f"{TOPIC}limit")
     db.triggers.wait()
     put(client, "a", text={"S": "\1" * 300_000})
     put(client, "b")
     db.triggers.wait()
-    (record,) = kinesis[1]()
-    assert messages(broker, "limit", 1) == {'{"pk":{"S":"b"}}': [record]}
+    small, large = sorted(kinesis[1](), key=len)
+    assert large["truncated"] == ["NewImage"]
+    assert messages(broker, "limit", 2) == {
+        '{"pk":{"S":"a"}}': [large],
+        '{"pk":{"S":"b"}}': [small],
+    }
 
 
 def test_a_topic_gets_a_snapshot_and_then_changes_in_debeziums_envelope(db, client, broker):

@@ -63,7 +63,10 @@ def test_small_changes_outlive_a_batch_that_is_too_large_for_the_topic(broker, c
         client.enable_kinesis_streaming_destination(TableName="orders", StreamArn=topic)
         db.triggers.wait()
         copied = [json.loads(key)["pk"] for key, _ in broker.committed]
-        assert sorted(copied) == sorted(map(str, range(40)))
+        assert sorted(copied) == sorted(["large", *map(str, range(40))])
+        (large,) = (json.loads(value) for key, value in broker.committed if b"large" in key)
+        assert large["after"] == {"pk": "large", "text": "__debezium_unavailable_value"}
+        assert large["truncated"] == ["after"]
         broker.committed.clear()
         for key in ("large", "7"):
             client.delete_item(TableName="orders", Key={"pk": {"S": key}})
@@ -71,7 +74,7 @@ def test_small_changes_outlive_a_batch_that_is_too_large_for_the_topic(broker, c
     found = {}
     for key, value in broker.committed:
         found.setdefault(json.loads(key)["pk"], []).append(value and json.loads(value)["op"])
-    assert found == {"large": [None], "7": ["d", None]}
+    assert found == {"large": ["d", None], "7": ["d", None]}
 
 
 @on_loop

@@ -12,6 +12,8 @@ from tests.simulation.clusters.fake_http import FakeServer, Step
 
 
 def change_of(record):
+    if "NewImage" in record.get("truncated", ()):
+        return record["dynamodb"]["Keys"]["pk"]["S"], None
     item = record["dynamodb"]["NewImage"]
     return item["pk"]["S"], int(item["n"]["N"])
 

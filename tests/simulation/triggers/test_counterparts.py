@@ -159,11 +159,11 @@ def test_the_streams_own_limit_decides_what_is_too_large(tmp_path):
         changes = scene.write("ab")
         put_text(scene, "fits", 200_000, "\1")  # six bytes each in JSON
         put_text(scene, "beyond", 300_000, "\1")
-        changes += [("fits", 0), *scene.write("cd")]
+        changes += [("fits", 0), ("beyond", None), *scene.write("cd")]
         target.is_up = True
         scene.check_delivery(changes)
-        scene.until(lambda: scene.trigger().given_up == 1, "not-given-up")
         assert sorted(target.taken) == sorted(changes)
+        assert scene.trigger().given_up == 0
 
 
 def test_enabling_outlasts_throttling_but_not_a_long_outage(tmp_path, monkeypatch):
