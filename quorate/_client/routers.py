@@ -1,6 +1,6 @@
 """The routers that a client knows, and how it signs in at one."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -45,14 +45,19 @@ def error_detail(error: Any) -> ErrorDetail | None:
     return None
 
 
-@dataclass(frozen=True)
+@dataclass
 class Routers:
-    """The routers of one cluster. `clients.BaseClient` describes the attributes."""
+    """The routers of one cluster. `clients.BaseClient` describes the other attributes.
+
+    Attributes:
+        cluster_id: The cluster that gets the requests; empty until a router has answered.
+    """
 
     addresses: Sequence[str]
     credentials: Any
     tls: grpc.ChannelCredentials | None
     region: str
+    cluster_id: str = ""
 
     def __post_init__(self) -> None:
         if not self.addresses or any("://" in each for each in self.addresses):
@@ -60,10 +65,29 @@ class Routers:
         if self.credentials and self.tls is None and not all(map(_is_loopback, self.addresses)):
             raise ValueError("credentials need `tls`, unless all routers have loopback addresses")
 
+    def address(self, turn: int) -> str:
+        """Return the address of the router whose turn it is."""
+        return self.addresses[turn % len(self.addresses)]
+
+    def choose_cluster(self, told: Mapping[str, str]) -> None:
+        """Take the cluster that the routers have `told`, by their addresses.
+
+        Another one takes the first one's place only if all routers name it, as after a restore.
+
+        Raises:
+            ValueError: The first answers name several clusters.
+        """
+        named = set(told.values())
+        if len(named) > 1 and not self.cluster_id:
+            listed = ", ".join(f"{address} of {each}" for address, each in sorted(told.items()))
+            raise ValueError(f"give the routers of one cluster, not {listed}")
+        if len(named) == 1 and (not self.cluster_id or told.keys() == set(self.addresses)):
+            (self.cluster_id,) = named
+
     def open_channel(self, turn: int) -> grpc.Channel:
         """Return a new channel to the router whose turn it is."""
         prepare_for_gevent()
-        address = self.addresses[turn % len(self.addresses)]
+        address = self.address(turn)
         options = [*_OPTIONS]
         if _is_loopback(address):
             options.append(("grpc.enable_http_proxy", 0))  # a proxy could read the token

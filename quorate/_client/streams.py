@@ -9,8 +9,10 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
+from math import inf
 from typing import Any, Final
 
 import grpc
@@ -23,8 +25,10 @@ from quorate.errors import NotExecuted
 TICK_S: Final = 0.05
 """How often a transport looks for what is late."""
 CLUSTER_ID_S: Final = 10.0
-"""How long new streams reuse the answer to `Hello`. If each made two calls, a proxy that alternates between two
-routers would give every stream to the same one, even if that hangs."""
+"""How long new streams reuse an address's answer to `Hello`. If each made two calls, a proxy that alternates
+between two routers would give every stream to the same one, even if that hangs."""
+SURVEY_S: Final = 1.0
+"""How long a client waits for the other routers to name their cluster. One that hangs delays its first request."""
 
 now: Final = time.monotonic  # noqa: TID251
 
@@ -47,7 +51,7 @@ class Pool:
         streams: Those whose threads have not ended.
         threads: Those of the streams, and those that grpcio has started for them.
         may_connect: Whether grpcio may be used now. It may not while the process forks or exits.
-        cluster_id: The last answer to `Hello`, and until when it is reused.
+        checked_until: Until when each address counts as one of the client's cluster.
     """
 
     def __init__(
@@ -58,7 +62,7 @@ class Pool:
         self.changed = threading.Condition(self.lock)
         self.streams: set[Stream] = set()
         self.threads: set[threading.Thread] = set()
-        self.cluster_id = ("", 0.0)
+        self.checked_until: dict[str, float] = {}
 
     def start(self, stream: "Stream") -> None:
         """Run a stream in a thread of its own. The caller holds the lock."""
@@ -81,8 +85,11 @@ class Pool:
             self.threads.add(threading.current_thread())
 
     @contextmanager
-    def borrow(self, choose: Callable[[], Connection]) -> Iterator[Any]:
-        """Yield a stub on the connection that `choose` gives under the lock. Its last user closes the channel."""
+    def borrow(self, choose: Callable[[], Connection]) -> Iterator[tuple[Any, str]]:
+        """Yield a stub on the connection that `choose` gives under the lock, and its address.
+
+        Its last user closes the channel.
+        """
         with self.lock:
             connection = choose()
             if (channel := connection.channel) is None:
@@ -90,7 +97,8 @@ class Pool:
                 channel = connection.channel = self.routers.open_channel(connection.turn)
             connection.users += 1
         try:
-            yield DynamoDBStub(channel)  # type: ignore[no-untyped-call]
+            stub = DynamoDBStub(channel)  # type: ignore[no-untyped-call]
+            yield stub, self.routers.address(connection.turn)
         finally:
             with self.lock:
                 connection.users -= 1
@@ -133,27 +141,55 @@ class Stream(ABC):
             while not (self.is_stopped or pool.may_connect()):
                 self._changed.wait(TICK_S)
             self._check_running()
-        with pool.borrow(choose) as stub:
+        with pool.borrow(choose) as (stub, address):
             try:
-                cluster_id, until = pool.cluster_id
-                if now() >= until:
-                    signature = pool.routers.hello_metadata()
-                    hello = self._begin(stub.Hello.future, HelloRequest(), signature)
-                    cluster_id = hello.result().cluster_id
-                    pool.cluster_id = cluster_id, now() + CLUSTER_ID_S
-                token = pool.routers.token_metadata(cluster_id)
+                if now() >= pool.checked_until.get(address, -inf):
+                    self._check_cluster(stub, address)
+                    pool.checked_until[address] = now() + CLUSTER_ID_S
+                token = pool.routers.token_metadata(pool.routers.cluster_id)
                 yield self._begin(getattr(stub, method), request, token)
             except grpc.FutureCancelledError:
                 raise NotExecuted("no answer in time") from None
             except grpc.RpcError as error:
                 if error.code() is grpc.StatusCode.CANCELLED and self._call.cancelled():
                     raise NotExecuted("no answer in time") from None
-                pool.cluster_id = ("", 0.0)  # another cluster may be at this address now
+                pool.checked_until.pop(address, None)  # another cluster may be at this address now
                 raise
             finally:
                 with pool.lock:
                     self._cancel_call()
                     self._call = None
+
+    def _check_cluster(self, stub: Any, address: str) -> None:
+        """Raise `NotExecuted` for a router of another cluster, or what `Routers.choose_cluster` raises."""
+        routers = self._pool.routers
+        signature = routers.hello_metadata()
+        own = self._begin(stub.Hello.future, HelloRequest(), signature).result().cluster_id
+        if own != routers.cluster_id:
+            told = self._ask_others(address, signature) | {address: own}
+            with self._pool.lock:
+                routers.choose_cluster(told)
+        if own != routers.cluster_id:
+            raise NotExecuted(
+                f"{address} is a router of the cluster {own}, and this client uses {routers.cluster_id}"
+            )
+
+    def _ask_others(self, address: str, signature: object) -> dict[str, str]:
+        """Return the cluster of each other router that answers within `SURVEY_S`, by its address."""
+        pool, calls, told = self._pool, {}, {}
+        with ExitStack() as stack:
+            for turn, other in enumerate(pool.routers.addresses):
+                if other != address:
+                    stub, _ = stack.enter_context(pool.borrow(partial(Connection, turn)))
+                    hello = partial(stub.Hello.future, timeout=SURVEY_S)
+                    calls[other] = self._begin(hello, HelloRequest(), signature)
+            for other, call in calls.items():
+                with pool.lock:
+                    self._check_running()
+                    self._call = call  # for `stop` to cancel
+                with suppress(grpc.RpcError):
+                    told[other] = call.result().cluster_id
+        return told
 
     def _begin(self, method: Any, request: object, metadata: object) -> Any:
         with self._pool.lock:

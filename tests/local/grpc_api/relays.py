@@ -38,6 +38,11 @@ class Relay(grpc.GenericRpcHandler):
         self._threads.shutdown()
         self._channel.close()
 
+    def lead_to(self, target):
+        """Break the calls off, and pass later ones to another server."""
+        former, self._channel = self._channel, grpc.insecure_channel(target, CHANNEL_OPTIONS)
+        former.close()
+
     def peers(self, method):
         """Return the client's socket for each call of a method."""
         return [peer for name, peer in self.calls if name == method]
