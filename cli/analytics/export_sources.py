@@ -36,8 +36,10 @@ class Exports:
         environment: Mapping[str, str],
         stack: ExitStack,
         say: Callable[[str], None],
+        demand_consent: Callable[[str], None],
     ) -> None:
-        """Read the summaries. `stack` closes the stores."""
+        """Read the summaries. `stack` closes the stores. `demand_consent` hears of exports that may lack data."""
+        self._demand_consent = demand_consent
         self._found: dict[str, list[tuple[exports.ExportStore, _Summaries]]] = {}
         for place in dict.fromkeys(places):
             store = stack.enter_context(closing(exports.ExportStore(place, environment)))
@@ -82,6 +84,11 @@ class Exports:
             raise AnalysisFailed(
                 f"the export {filtered[0]} has a filter or projection, so it is not all of {table}:"
                 " name the folder of the one export to read"
+            )
+        if not ours[full].has_filter:
+            self._demand_consent(
+                f"the files of an export may not show a filter or projection, so a part of {table} could be"
+                " taken for all of it"
             )
         origin = f"export {full}" + (f" and {len(later)} incremental" if later else "")
         items = partial(_items, store, {name: ours[name] for name in chosen.export_ids})

@@ -89,6 +89,11 @@ def _add_source(parser: FlagParser, action: str) -> None:
         help="instead of a cluster: a folder or s3://BUCKET/PREFIX with a full export and any later incremental"
         " ones, or the folder of one; repeatable",
     )
+    add_consent(
+        parser,
+        "--unfiltered",
+        "the exports were taken without a filter or projection, which their files may not show",
+    )
     parser.add_argument("--from-region", metavar="NAME", help="the region of that bucket")
     parser.add_argument(
         "--from-profile",
@@ -101,8 +106,8 @@ def _add_source(parser: FlagParser, action: str) -> None:
 def _run(parser: FlagParser, flags: argparse.Namespace) -> int:
     if flags.places and flags.time:
         parser.error("an export has its own time: leave out --time")
-    if not flags.places and (flags.from_region or flags.from_profile):
-        parser.error("--from-region and --from-profile need --from-export")
+    if not flags.places and (flags.from_region or flags.from_profile or flags.unfiltered):
+        parser.error("--from-region, --from-profile and --unfiltered need --from-export")
     if flags.action == "parquet" and not (flags.table or flags.places):
         parser.error("name a TABLE, or give --from-export")
     if "" in (*flags.places, getattr(flags, "split_by", None)):

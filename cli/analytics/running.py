@@ -205,7 +205,10 @@ class _Command:
         from cli.client.choosing import variables_for_exports
 
         variables = variables_for_exports(flags, self._environment)
-        exports = Exports(flags.places, variables, self.stack, self.say)
+        confirm = partial(
+            demand_consent, flag="--unfiltered", err=self._err, is_given=flags.unfiltered
+        )
+        exports = Exports(flags.places, variables, self.stack, self.say, confirm)
         if not names and len(exports.tables) > 1:
             raise AnalysisFailed(
                 f"there are exports of {', '.join(exports.tables)}: name one of these tables"
@@ -293,10 +296,6 @@ class _Command:
         self.say(
             f"{snapshot.name}: {counted(count, 'item')} as of {snapshot.time}, from {snapshot.origin}"
         )
-        if self._flags.places:
-            self.say(
-                f"{snapshot.name}: if an export had a filter, which its files do not show, some data is missing"
-            )
 
 
 def _tables_by_name(found: Sequence[str] | None, given: Sequence[str]) -> dict[str, str]:

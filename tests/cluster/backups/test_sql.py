@@ -108,7 +108,13 @@ def test_the_live_table_and_its_exports_give_the_same_values(operator, quorate, 
     wait_until(lambda: len(list(bucket.glob("*/*/*/manifest-summary.json"))) == 2, 120, "exports")
     for name in ("DYNAMODB_JSON", "ION"):
         quorate(
-            "parquet", "--from-export", bucket / name, "--out", tmp_path / name, "--numbers-as-text"
+            "parquet",
+            "--from-export",
+            bucket / name,
+            "--out",
+            tmp_path / name,
+            "--numbers-as-text",
+            "--unfiltered",
         )
         assert items_in(tmp_path / name) == ITEMS
 

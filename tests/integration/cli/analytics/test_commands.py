@@ -50,7 +50,7 @@ def quorate(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def run(*arguments, code=0):
-        found = cli.main([*arguments, "--from-export", str(tmp_path)])
+        found = cli.main([*arguments, "--from-export", str(tmp_path), "--unfiltered"])
         said = capsys.readouterr()
         assert found == code, said
         assert not [*temporary.iterdir(), *tmp_path.glob(".quorate-*")]
@@ -112,7 +112,7 @@ def test_a_process_of_its_own_gives_the_same_without_numpy(quorate, tmp_path, co
     items = random_items(0, 60)
     write_export(tmp_path, items)
     code = "import sys, cli.main; assert not cli.main.main() and 'numpy' not in sys.modules; import numpy"
-    arguments = [sys.executable, "-c", code, *command, f"--from-export={tmp_path}"]
+    arguments = [sys.executable, "-c", code, *command, f"--from-export={tmp_path}", "--unfiltered"]
     output = subprocess.check_output(arguments, env=os.environ | {"PYTHONPATH": str(ROOT)})
     if command[0] == "sql":
         assert exact_json(output.decode()) == rows(quorate, command[1])
@@ -286,7 +286,6 @@ def test_the_tables_of_a_query_are_found_or_named(quorate, tmp_path, monkeypatch
     assert "--table Things=NAME" in quorate("sql", both.format("Things"), code=1).err
     said = quorate("sql", both.format("other"), "--table=Things=other", "--csv")
     assert (said.out, "of different moments" in said.err) == ("m\n11\n", True)
-    assert "if an export had a filter" in said.err
     pivot = "pivot (select pk, m from things) on pk using sum(m)"
     assert "name each with --table" in quorate("sql", pivot, code=1).err
     assert rows(quorate, pivot, "--table=things") == [{"a": 5}]
@@ -356,7 +355,7 @@ def test_temporary_files_are_unreadable_and_go_at_a_signal(tmp_path, number):
     endless = "select sum(hash(i, pk)) from things, range(1000000000000000) t(i)"
     # The tests may run under nohup.
     main = "import runpy, signal as s; s.signal(s.SIGHUP, s.SIG_DFL); runpy.run_module('admin', {}, '__main__')"
-    flags = [f"--from-export={tmp_path}", f"--spill-to={spill}"]
+    flags = [f"--from-export={tmp_path}", "--unfiltered", f"--spill-to={spill}"]
     with subprocess.Popen(
         [sys.executable, "-c", main, "sql", endless, *flags],
         cwd=ROOT,
@@ -399,7 +398,7 @@ from cli.analytics import folders
 folders.publish = lambda _, files, __: (print(files[0].exists(), flush=True), os.kill(os.getpid(), signal.SIGKILL))
 runpy.run_module('admin', {}, '__main__')
 """
-    flags = [f"--from-export={tmp_path}", f"--out={tmp_path}/below/out"]
+    flags = [f"--from-export={tmp_path}", "--unfiltered", f"--out={tmp_path}/below/out"]
     done = subprocess.run(
         [sys.executable, "-c", main, "parquet", *flags], cwd=ROOT, capture_output=True
     )
@@ -431,3 +430,18 @@ def test_a_filtered_export_does_not_stand_for_its_table(quorate, tmp_path, capsy
     assert "011-things has a filter" in quorate("sql", query, code=1).err
     assert cli.main(["sql", query, "--csv", f"--from-export={part}"]) == 0
     assert capsys.readouterr().out == "n\n1\n"
+
+
+@pytest.mark.parametrize(
+    "command", [("sql", "select count(*) from things"), ("parquet", "--out=out")]
+)
+def test_an_export_without_a_mark_is_whole_only_by_the_users_word(
+    quorate, tmp_path, capsys, command
+):
+    export = write_export(tmp_path, [item("a")])
+    for place in (tmp_path, export):
+        assert cli.main([*command, f"--from-export={place}"]) == 1
+        said = capsys.readouterr()
+        assert (said.out, "give --unfiltered" in said.err) == ("", True)
+    assert not (tmp_path / "out").exists()
+    quorate(*command)

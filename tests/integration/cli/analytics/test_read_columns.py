@@ -44,7 +44,9 @@ def sql(tmp_path, capsys, monkeypatch):
     def printed(text, flags):
         converted.clear()
         tables = ["--table=things=t", "--table=others=o", *flags]
-        return cli.main(["sql", text, *tables, f"--from-export={tmp_path}"]), capsys.readouterr()
+        return cli.main(
+            ["sql", text, *tables, f"--from-export={tmp_path}", "--unfiltered"]
+        ), capsys.readouterr()
 
     def run(text, *flags, code=0):
         outcome, some = printed(text, flags), set(converted)
