@@ -460,7 +460,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
     ) -> admin_pb2.AccessState:
         """Store the cluster's mode."""
         assert self.access is not None
-        return await self.access.set_mode(request.mode, context)
+        return await self.access.set_mode(request, context)
 
     async def RotateMasterKey(  # noqa: N802
         self, request: admin_pb2.RotateMasterKeyRequest, context: Any

@@ -238,6 +238,8 @@ class StorageNode:
         """
         core = self.core
         options, presence, network = core.options, core.presence, core.platform.network
+        if core.cluster_id():
+            self._encryption.refuse_plain()
         if core.disk.starts is not None and options.meets_peers:
             address = options.advertise or _reachable(options.link_listen)
             place = Place(address, bool(options.advertise), options.initial_cluster)

@@ -111,7 +111,7 @@ def _set_mode(admin: AdminTarget, cluster: ClusterFile | None, mode: str) -> adm
             "enforcing would cut other regions off, since they use the clients' port: "
             "start `quorate up --regions` with --auth enforce, or give --region-listen"
         )
-    request = admin_pb2.SetAuthModeRequest(mode=mode)
+    request = admin_pb2.SetAuthModeRequest(mode=mode, closes_links=cluster is not None)
     state: admin_pb2.AccessState = ask_admin(
         admin, lambda stub: stub.SetAuthMode(request, timeout=TIMEOUT_S)
     )

@@ -15,7 +15,7 @@ from runtime.process.key_files import READ_ONLY
 from runtime.process.master_key_source import master_keys_of
 from runtime.settings.access import AUTH_STALE_MAX, MASTER_KEY
 from runtime.settings.addresses import is_loopback, must_enforce, parse_listen
-from runtime.settings.protections import check_links_tls
+from runtime.settings.protections import check_links_tls, links_allow_enforcing
 
 _MODE_METRIC = "quorate_auth_mode"
 
@@ -27,6 +27,7 @@ class AccessOptions:
     Attributes:
         mode: `--auth`, if given.
         may_be_open: Whether the process listens on loopback only, or has `--insecure`.
+        may_enforce: Whether its links have mutual TLS, or it has `--insecure`.
         master_keys: Returns the process's master keys.
         master_key_place: The file or variable that has them.
         stale_max_s: How long its copy of the catalog counts without word from the catalog.
@@ -34,6 +35,7 @@ class AccessOptions:
 
     mode: AuthMode | None = None
     may_be_open: bool = True
+    may_enforce: bool = True
     master_keys: MasterKeys = tuple
     master_key_place: str = ""
     stale_max_s: float = AUTH_STALE_MAX.default
@@ -57,6 +59,7 @@ def access_of(flags: argparse.Namespace, listens: Iterable[str]) -> AccessOption
     return AccessOptions(
         mode=flags.auth and AuthMode(flags.auth),
         may_be_open=flags.insecure or all(is_loopback(parse_listen(at)[0]) for at in listens),
+        may_enforce=links_allow_enforcing(flags),
         master_keys=given_master_keys(flags),
         master_key_place=str(flags.master_key_file or MASTER_KEY.variable),
         stale_max_s=flags.auth_stale_max,

@@ -21,11 +21,12 @@ def service_url(text: str) -> str:
     return text.rstrip("/")
 
 
-ENCRYPTION = Setting(
+ENCRYPTION: Setting[str | None] = Setting(
     flag="--encryption",
     of=(STORAGE,),
     kind=OneOf(ON, OFF),
-    default=ON,
+    default=None,
+    default_text=ON,
     is_in_up=True,
     help="whether a new cluster encrypts its disks and backups, which needs a master key",
     up_default_text="on; off in `quorate local`",

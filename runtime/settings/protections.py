@@ -32,6 +32,11 @@ _VARIABLES: Final = tuple(
     )
 )
 """The variables that add a protection, so that a process would run without it if one were misspelt."""
+PLAIN_LINKS: Final = (
+    "refusing to enforce signatures while the storage nodes serve anybody who connects: run "
+    f"`quorate certs create certs`, and give all processes {tls.CLUSTER_TLS.flag} certs. Until a running "
+    "cluster has switched to it, start routers and admins with --auth enforce --insecure"
+)
 
 
 def check_spelling(environment: Mapping[str, str]) -> None:
@@ -77,14 +82,15 @@ def check_clients_tls(flags: argparse.Namespace, listens: Iterable[str]) -> None
         )
 
 
+def links_allow_enforcing(flags: argparse.Namespace) -> bool:
+    """Return whether a process may enforce. The storage nodes at the ends of plain links serve anybody."""
+    return flags.cluster_tls is not None or bool(flags.insecure)
+
+
 def check_links_tls(flags: argparse.Namespace) -> None:
-    """Refuse to enforce over plain links, since the storage nodes at their ends serve anybody."""
-    if flags.cluster_tls is None and not flags.insecure:
-        raise SystemExit(
-            "quorate: refusing to enforce signatures while the storage nodes serve anybody who connects: run "
-            f"`quorate certs create certs`, and give all processes {tls.CLUSTER_TLS.flag} certs. Until a running "
-            "cluster has switched to it, pass --auth enforce --insecure"
-        )
+    """Refuse to enforce over plain links."""
+    if not links_allow_enforcing(flags):
+        raise SystemExit(f"quorate: {PLAIN_LINKS}")
 
 
 def check_regions_tls(flags: argparse.Namespace) -> None:

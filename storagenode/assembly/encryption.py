@@ -50,6 +50,7 @@ class Encryption(Feature):
         if belong.is_encrypted:
             self.require_key(belong.master_key_ids)
         elif not (belong.created and core.options.encrypts):
+            self.refuse_plain()
             return
         elif is_empty:
             self._require_key_to_found()
@@ -58,6 +59,15 @@ class Encryption(Feature):
             if is_empty:
                 extra = {"master_key_id": self._keys.file.master_key_id}
                 log.info("this disk is encrypted: keep a copy of the master key", extra=extra)
+
+    def refuse_plain(self) -> None:
+        """End a node of an existing cluster that was told to encrypt, and whose disk would stay plain."""
+        if self._core.options.refuses_plain and not self._keys.file.generation:
+            log.critical(
+                "cannot start: this node would store items in plain text, because --encryption on is only for "
+                "new clusters: start without that flag, and run `quorate encryption on`"
+            )
+            self._core.disk.exit(EXIT_CONFIGURATION)
 
     def _require_key_to_found(self) -> None:
         """End a node that would found a plain cluster, although nobody has asked for one."""

@@ -55,6 +55,7 @@ class Options:
         keep_damaged: Stop on damage, instead of starting again as a new disk.
         recovery_mode: Whether the node runs only for `quorate recover`, without its usual flags.
         encrypts: Whether a cluster that this node founds encrypts. It then founds none without a master key.
+        refuses_plain: Whether it ends rather than serve a plain cluster, as `--encryption on` asks.
         master_keys: Returns the node's master keys.
         checkpoint_bytes: Bytes of applied log after which a checkpoint is taken; None: the usual amount.
         raft: Raft's timing and sizes.
@@ -98,6 +99,7 @@ class Options:
     recovery_mode: str = set_by(settings.RECOVERY_MODE)
     history_days: int = set_by(HISTORY_DAYS)
     encrypts: bool = True
+    refuses_plain: bool = False
     master_keys: MasterKeys = tuple
     checkpoint_bytes: int | None = None
     raft: Settings = field(default_factory=Settings)

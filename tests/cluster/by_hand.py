@@ -10,15 +10,15 @@ from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
 
 QUORATE = (sys.executable, "-m", "admin")
-FREE = ("--grpc-listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0")
 
 
 @contextmanager
-def started(log, *arguments):
+def started(log, *arguments, grpc="127.0.0.1:0"):
     """Run a process on free ports, with its output in a file."""
+    ports = f"--grpc-listen={grpc}", "--metrics-listen=127.0.0.1:0"
     with (
         log.open("wb") as out,
-        subprocess.Popen([*QUORATE, *arguments, *FREE], cwd=ROOT, stdout=out, stderr=out) as made,
+        subprocess.Popen([*QUORATE, *arguments, *ports], cwd=ROOT, stdout=out, stderr=out) as made,
     ):
         try:
             yield made

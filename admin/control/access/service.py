@@ -15,23 +15,29 @@ from proto import admin_pb2
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.process.key_files import BadKey
+from runtime.settings.protections import PLAIN_LINKS
 
 
 class AccessService:
     """Implements the access methods of `AdminApi`. A method that fails aborts its gRPC call."""
 
-    def __init__(self, keeper: AccessKeeper, gate: Gate, objection: Objection) -> None:
+    def __init__(
+        self, keeper: AccessKeeper, gate: Gate, objection: Objection, *, may_enforce: bool
+    ) -> None:
+        self._may_enforce = may_enforce
         self._objection = objection
         self.keeper = keeper
         self.gate = gate
 
-    async def set_mode(self, name: str, context: Any) -> admin_pb2.AccessState:
-        """Store a mode. Only a caller that would still be let in afterwards can store `enforce`."""
-        if name not in tuple(AuthMode):
+    async def set_mode(
+        self, request: admin_pb2.SetAuthModeRequest, context: Any
+    ) -> admin_pb2.AccessState:
+        """Store a mode. `enforce` needs a caller that would still be let in, and the links that a start demands."""
+        if request.mode not in tuple(AuthMode):
             await context.abort(
                 grpc.StatusCode.INVALID_ARGUMENT, "expected open, report or enforce"
             )
-        mode = AuthMode(name)
+        mode = AuthMode(request.mode)
         async with _refusals(context):
             if mode is not AuthMode.OPEN:
                 await self.keeper.provide_root_key()
@@ -43,6 +49,8 @@ class AccessService:
                         f"enforcing would lock you out; sign with the root key: {error.message}"
                     )
                     await context.abort(grpc.StatusCode.UNAUTHENTICATED, reason)
+                if not (self._may_enforce or request.closes_links):
+                    await context.abort(grpc.StatusCode.FAILED_PRECONDITION, PLAIN_LINKS)
             await self.keeper.store_mode(mode)
         return self.keeper.state()
 

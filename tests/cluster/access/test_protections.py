@@ -1,13 +1,16 @@
 """A protection that was asked for is there, or the process does not start."""
 
+import json
 from contextlib import closing
 
 import pytest
 from botocore.exceptions import ClientError
 
+from cli.main import main
 from tests.cluster.by_hand import serves_a_stray_router, started
 from tests.cluster.harness import running_cluster
 from tests.cluster.switching_on import ITEM, STRANGER, TABLE, Operator
+from tests.support.enforcing import ROOT_KEY
 from tests.support.ports import free_ports
 from tests.support.triggers import zip_function
 from tests.support.waiting import wait_until
@@ -72,6 +75,46 @@ def test_a_storage_node_founds_no_plain_cluster_unasked_and_opens_an_existing_on
     for flags in (["--encryption=off"], []):
         with started(log, *node, *flags):
             wait_until(lambda: "registered in the catalog" in log.read_text(), 60, "it serves")
+
+
+def test_a_plain_cluster_by_hand_takes_neither_encryption_on_nor_the_mode_enforce(
+    tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setenv("QUORATE_MASTER_KEY", "k" * 44)
+    for prefix in ("QUORATE_ROOT", "AWS"):
+        monkeypatch.setenv(f"{prefix}_ACCESS_KEY_ID", ROOT_KEY.access_key)
+        monkeypatch.setenv(f"{prefix}_SECRET_ACCESS_KEY", ROOT_KEY.secret_key)
+    link, other, at = (f"127.0.0.1:{port}" for port in free_ports(3))
+    log = tmp_path / "node.log"
+
+    def node(name, address, encryption, log):
+        flags = f"--name={name}", "--az=az1", f"--data-dir={tmp_path / name}"
+        flags += f"--link-listen={address}", f"--initial-cluster=a@az1={link}"
+        return started(log, "storagenode", *flags, f"--encryption={encryption}")
+
+    def assert_refused(name, address):
+        with node(name, address, "on", tmp_path / "refused.log") as process:
+            assert process.wait(60) == 78
+        assert "run `quorate encryption on`" in (tmp_path / "refused.log").read_text()
+
+    def auth(*words):
+        code = main(["auth", *words, f"--admin={at}"])
+        return code, "".join(capsys.readouterr())
+
+    with node("a", link, "off", log):
+        wait_until(lambda: "registered in the catalog" in log.read_text(), 60, "it serves")
+        assert_refused("new", other)
+        admin = tmp_path / "admin.log", "admin", f"--catalog={link}"
+        with started(*admin, grpc=at):
+            wait_until(lambda: auth("mode", "report")[0] == 0, 60, "the admin")
+            wait_until(
+                lambda: "--cluster-tls certs" in auth("mode", "enforce")[1], 60, "the refusal"
+            )
+            assert auth("mode", "enforce")[0] == 1
+            assert json.loads(auth("--json")[1])["mode"] == "report"
+        with started(*admin, "--insecure", grpc=at):
+            wait_until(lambda: auth("mode", "enforce")[0] == 0, 60, "the mode")
+    assert_refused("a", link)
 
 
 @pytest.mark.parametrize(
