@@ -67,9 +67,10 @@ class ProgressRow:
         deleted: Items that were deleted. Those just before a change of admins may be missing.
         is_sent: Whether it is swept under all regions' cuts, and the other regions have its deletions.
         is_settled: Whether that holds for every region.
-        purge_us: When the disks are to be rewritten next; 0: never.
+        purge_us: From when the disks' next rewrite is owed; 0: none is.
         is_purged: Whether they were rewritten since the last deletion, if there was one.
         reason: What it waits for, as a phrase for people.
+        rewrites_now: Whether the request wants this region's disks rewritten at once, and not within a day.
     """
 
     table_name: str
@@ -86,6 +87,7 @@ class ProgressRow:
     is_purged: bool = True
     reason: str = ""
     version: int = 1
+    rewrites_now: bool = False
 
 
 def row_name(row: ErasureRow | ProgressRow) -> str:

@@ -20,7 +20,7 @@ def add_erase(commands: Commands) -> None:
         help="delete a customer's items for good, also from restores and rewinds",
         description="Count the items with some partition keys. Then delete them in every region, and keep them "
         "out of whatever reads the past. List each place that still holds them. Exit code 0: the table is proven "
-        "free of them everywhere, and this region's disks are rewritten. 4: it is free here, and the rest goes on.",
+        "free of them everywhere. 4: it is free here, and the rest goes on.",
     )
     parser.add_argument("table", metavar="TABLE", help="the table's name")
     flags = (
@@ -57,6 +57,11 @@ def add_erase(commands: Commands) -> None:
             action="store_true",
             help="only count; exit code 3 if there is something to erase",
         ),
+        parser.add_argument(
+            "--rewrite-now",
+            action="store_true",
+            help="have this region's disks rewrite the table's files at once, not within a day, and wait for that",
+        ),
         parser.add_argument("--json", action="store_true", help="print JSON, for programs"),
     )
     for flag in flags:
@@ -83,6 +88,6 @@ def _run(flags: argparse.Namespace) -> int:
 
     if (flags.report is None) != bool(flags.partition_key or flags.partition_key_prefix):
         raise CommandFailed("give --partition-key or --partition-key-prefix, or else --report")
-    if flags.report is not None and flags.dry_run:
-        raise CommandFailed("--report changes nothing, so it takes no --dry-run")
+    if flags.report is not None and (flags.dry_run or flags.rewrite_now):
+        raise CommandFailed("--report changes nothing, so it takes no --dry-run or --rewrite-now")
     return run_at_admin(flags, lambda admin: erase(admin, flags, sys.stdout, sys.stderr))

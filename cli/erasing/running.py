@@ -60,7 +60,11 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
         print("\n\n".join("\n".join(_lines(flags.table, each)) for each in erasures), file=out)
     if not all(map(_is_free_here, erasures)):
         return 1
-    return 0 if all(each.is_settled and each.is_purged for each in erasures) else EXIT_INCOMPLETE
+    return 0 if all(_is_done(each, flags) for each in erasures) else EXIT_INCOMPLETE
+
+
+def _is_done(erasure: admin_pb2.Erasure, flags: argparse.Namespace) -> bool:
+    return erasure.is_settled and (erasure.is_purged or not flags.rewrite_now)
 
 
 def _request(flags: argparse.Namespace) -> admin_pb2.EraseRequest:
@@ -74,6 +78,7 @@ def _request(flags: argparse.Namespace) -> admin_pb2.EraseRequest:
             max_items=0 if flags.yes and flags.max_items is None else flags.max_items,
             allows_broad_prefix=flags.allow_broad_prefix,
             allows_no_match=flags.allow_no_match,
+            rewrites_now=flags.rewrite_now,
         )
     except (UnicodeError, ValueError):
         raise CommandFailed("a table's name, a key and a prefix are UTF-8") from None
@@ -120,7 +125,7 @@ def _wait(admin: AdminTarget, flags: argparse.Namespace, erasure_id: str, err: T
             if (failures := failures + 1) > SILENT_POLLS_MAX:
                 raise
         else:
-            if erasure.is_settled and erasure.is_purged:
+            if _is_done(erasure, flags):
                 return
             failures, state = (
                 0,

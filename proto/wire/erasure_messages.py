@@ -17,6 +17,8 @@ class AskErasure(msgspec.Struct, array_like=True, tag=26, gc=False, frozen=True)
         rules: The erasures.
         rules_version: The version of the table's rules that the partition must have, at least.
         deletes: Whether to delete the erased items. The partition's own rules must then have these erasures.
+        ranges: If there are any, the page has only these keyspace ranges, which are in order. A node of 1.0.0rc2
+            reads what lies between them too.
     """
 
     id: int
@@ -26,6 +28,7 @@ class AskErasure(msgspec.Struct, array_like=True, tag=26, gc=False, frozen=True)
     rules: list[ErasureRule] = []
     rules_version: int = 0
     deletes: bool = False
+    ranges: list[tuple[bytes, bytes]] = []
 
 
 class ErasurePage(msgspec.Struct, array_like=True, tag=57, gc=False, frozen=True):

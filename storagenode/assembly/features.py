@@ -292,7 +292,9 @@ class ItemErasures(Feature):
     """Serves the admin that erases partition keys from a table."""
 
     def __init__(self, core: Core, feeder: IndexFeeder, sender: RegionSender) -> None:
-        self._pages = ErasurePages(core.engine, core.apply_round.flush, core.spawn, feeder, sender)
+        self._pages = ErasurePages(
+            core.engine, core.apply_round.flush, core.spawn, feeder, sender, core.platform.now
+        )
 
     def handlers(self) -> Handlers:
         """Return the handler that counts and deletes erased items."""

@@ -2,7 +2,7 @@
 
 eraser.py       the reconciler, and the steps of an erasure: read it first
 sweeps.py       asks a table's leaders, page by page
-disks.py        has the storage nodes rewrite their files
+disks.py        has the storage nodes rewrite their files, once for many erasures
 service.py      the calls of `quorate erase`
 counting.py     counts the items under some keys, before an erasure and for its report
 holders.py      what still has erased items, beside the backup store

@@ -1,7 +1,8 @@
 """Assembles the parts of an admin that erase partition keys."""
 
 from admin.control.backups.composition import Backups
-from admin.control.erasures.eraser import Eraser, Retentions
+from admin.control.erasures.disks import Retentions, Rewriter
+from admin.control.erasures.eraser import Eraser
 from admin.control.erasures.holders import LiveHolders, Records
 from admin.control.erasures.service import ErasureService, Require
 from admin.control.features import AdminContext, Feature
@@ -20,6 +21,9 @@ class ErasuresFeature(Feature):
         records: Records,
         require: Require,
     ) -> None:
-        self.reconcilers = (Eraser(context, partitions, backups.erasures.publish, retentions),)
+        self.reconcilers = (
+            Eraser(context, partitions, backups.erasures.publish),
+            Rewriter(context, retentions),
+        )
         live = LiveHolders(context.catalog.view, context.region, retentions, records)
         self.service = ErasureService(context, live, backups.holders.of, require)

@@ -1,15 +1,22 @@
 """Asks the leaders of a table's partitions about erasures (`proto.wire.erasure_messages`)."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
+
+from msgspec.structs import replace
 
 from admin.control.jobs import NotYet
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.erased_keys import ErasureRule
+from datamodel.items.erased_keys import ErasureRule, ranges_to_read
+from datamodel.items.key_encoding import table_range
 from proto.wire.erasure_messages import AskErasure, ErasurePage
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.table_client import TIMEOUT_S, TableClient
+
+RANGES_MAX: Final = 128
+"""Maximum places of one page."""
 
 
 class Sweeps:
@@ -37,11 +44,36 @@ class Sweeps:
         *,
         deletes: bool,
     ) -> ErasurePage:
-        """Count or delete the erased items of the page that begins at a keyspace key."""
-        version, name = table.rules_version if deletes else 0, table.key_schema.partition_name
+        """Count or delete the erased items of the first page from a keyspace key on that can have any."""
+        version, schema = table.rules_version if deletes else 0, table.key_schema
+        ranges = ranges_to_read(table.table_id, schema, (each.keys for each in rules))
+        ranges, end = [each for each in ranges if each[1] > start], table_range(table.table_id)[1]
+        if not ranges:
+            return ErasurePage(0, end, [0] * len(rules), [0] * len(rules), 0, 0.0, 0, 0, 0, 0)
+        first, name, asked = max(start, ranges[0][0]), schema.partition_name, ranges[:RANGES_MAX]
         page, _ = await TableClient(self._catalog, self._client, table, NotYet).ask(
-            start,
-            lambda row: AskErasure(0, row.group, start, name, list(rules), version, deletes),
+            first,
+            lambda row: AskErasure(0, row.group, first, name, list(rules), version, deletes, asked),
             ErasurePage,
         )
-        return page
+        following = (max(low, page.upto) for low, high in ranges if high > page.upto)
+        return replace(page, upto=start if page.upto == first else next(following, end))
+
+    async def await_feeds(
+        self,
+        table: TableDescription,
+        positions: dict[int, int],
+        passed: Callable[[ErasurePage], int | None],
+        reason: str,
+    ) -> Collection[ErasurePage]:
+        """Raise `NotYet` unless a consumer has `passed` the deletions in all feeds. Return where they stand.
+
+        The caller keeps `positions`, and empties it after a deletion. By group, it gets a position behind that.
+        """
+        pages = await self.survey(table)
+        for group, page in pages.items():
+            positions.setdefault(group, page.position)
+        for group, page in pages.items():
+            if (position := passed(page)) is not None and position < positions[group]:
+                raise NotYet(reason)
+        return pages.values()

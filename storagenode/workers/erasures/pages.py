@@ -7,12 +7,13 @@ expiry has. In a regional one its condition is that the item is absent, which ho
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections import Counter
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from datamodel.items.erased_keys import NO_CUT
+from datamodel.items.erased_keys import NO_CUT, Matcher
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
 from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
@@ -21,7 +22,7 @@ from proto.wire.feed_messages import CAUSE_ERASURE, TableRules
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Action, Message, Write, Written, WrongPartition
 from proto.wire.region_messages import Version
-from storagenode.engines.engine import DATA, Engine, data_range
+from storagenode.engines.engine import DATA, Engine, Range, data_range
 from storagenode.feed.consumers import Consumer
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.versions import region_of
@@ -33,7 +34,8 @@ from storagenode.workers.regions.sender import RegionSender
 
 PAGE_RECORDS: Final = 300
 PAGE_BYTES: Final = 512 << 10
-"""A page ends at either limit. It is read in one turn of the event loop."""
+PAGE_S: Final = 0.003
+"""A page ends at any of these limits. It is read in one turn of the event loop."""
 DELETES_MAX: Final = 128
 """Maximum deletions of a page. Clients' writes can wait behind them."""
 ANSWER_TIMEOUT_S: Final = 3.0
@@ -58,10 +60,11 @@ class ErasurePages:
         spawn: Callable[[Awaitable[None]], object],
         feeder: IndexFeeder,
         sender: RegionSender,
+        now: Callable[[], float],
     ) -> None:
         """Create the answerer of one node. `flush` brings what is applied into the engine."""
         self._engine, self._flush, self._spawn = engine, flush, spawn
-        self._feeder, self._sender = feeder, sender
+        self._feeder, self._sender, self._now = feeder, sender, now
 
     def answer(self, replica: Replica, link: Link, request: AskErasure) -> None:
         """Answer once this replica is sure to lead: a deposed leader could lack items."""
@@ -100,7 +103,7 @@ class ErasurePages:
         self._flush()
         found = self._read(replica, request) if request.start else _Found(b"", [])
         if request.deletes and found.erased:
-            if rules is None or not all(each in rules.erasures for each in request.rules):
+            if rules is None or not set(request.rules) <= set(rules.erasures):
                 return None
             deleted = await self._delete(replica, rules, found)
             if len(deleted) < len(found.erased):
@@ -108,14 +111,14 @@ class ErasurePages:
             found.erased = {key: found.erased[key] for key in deleted}
             if not replica.status.is_leading:
                 return None
-        numbers = [number for _, of_item in found.erased.values() for number in of_item]
+        counts = Counter(number for _, of_item in found.erased.values() for number in of_item)
         if not request.start:
             self._feeder.hurry(replica)
             self._sender.hurry(replica)
         return ErasurePage(
             request.id,
             found.upto,
-            [numbers.count(number) for number in range(len(request.rules))],
+            [counts[number] for number in range(len(request.rules))],
             found.later,
             replica.timestamp,
             replica.deciding.oldest_s,
@@ -126,38 +129,51 @@ class ErasurePages:
         )
 
     def _read(self, replica: Replica, request: AskErasure) -> _Found:
-        found = _Found(replica.end, [0] * len(request.rules))
-        name, own = request.key_name, region_of(replica.feed)
-        collection, matching = b"", list[int]()
-        size = 0
-        with closing(self._engine.walk(*data_range(request.start, replica.end))) as cursor:
-            for count, (stored_key, record) in enumerate(cursor):
-                key = stored_key[len(DATA) :]
-                if record is None:
-                    found.upto = min(key + b"\0", replica.end)
-                    break
+        ranges = request.ranges or [(request.start, replica.end)]
+        found = _Found(min(ranges[-1][1], replica.end), [0] * len(request.rules))
+        size, until = 0, self._now() + PAGE_S
+        with closing(self._steps(replica, request, ranges, found)) as steps:
+            for count, (key, record_bytes) in enumerate(steps):
                 is_full = request.deletes and len(found.erased) >= DELETES_MAX
-                if is_full or count >= PAGE_RECORDS or size >= PAGE_BYTES:
+                is_long = count >= PAGE_RECORDS or size >= PAGE_BYTES or self._now() >= until
+                # The first two steps open a range and read a record, which even the slowest page must do.
+                if count > 1 and (is_full or is_long):
                     found.upto = key
                     break
-                size += len(record)
-                is_item = part_of(key) == ITEMS_PART
-                if is_item and collection_start(key) != collection:
-                    collection = collection_start(key)
-                    value = open_item(open_record(record), (name,))[name]
-                    matching = [
-                        n for n, each in enumerate(request.rules) if each.keys.matches(value)
-                    ]
-                if not (is_item and matching):
-                    cursor.skip_to(part_start(stored_key, ITEMS_PART, len(DATA)))
-                    continue
-                version = record_timestamp(record), record_region(record) or own
-                for number in matching:
-                    if request.rules[number].takes(version):
-                        found.erased.setdefault(key, (version, []))[1].append(number)
-                    else:
-                        found.later[number] += 1
+                size += record_bytes
         return found
+
+    def _steps(
+        self, replica: Replica, request: AskErasure, ranges: list[Range], found: _Found
+    ) -> Generator[tuple[bytes, int], None, None]:
+        """Enter the items of some ranges into `found`. Before each step, yield its key and its bytes."""
+        matcher = Matcher((each.keys, number) for number, each in enumerate(request.rules))
+        name, own = request.key_name, region_of(replica.feed)
+        collection, matching = b"", list[int]()
+        for first, behind in ranges:
+            if (start := max(first, request.start)) >= (end := min(behind, replica.end)):
+                continue
+            yield start, 0
+            with closing(self._engine.walk(*data_range(start, end))) as cursor:
+                for stored_key, record in cursor:
+                    key = stored_key[len(DATA) :]
+                    if record is None:
+                        found.upto = min(key + b"\0", end)
+                        return
+                    yield key, len(record)
+                    is_item = part_of(key) == ITEMS_PART
+                    if is_item and collection_start(key) != collection:
+                        collection = collection_start(key)
+                        matching = matcher.matching(open_item(open_record(record), (name,))[name])
+                    if not (is_item and matching):
+                        cursor.skip_to(part_start(stored_key, ITEMS_PART, len(DATA)))
+                        continue
+                    version = record_timestamp(record), record_region(record) or own
+                    for number in matching:
+                        if request.rules[number].takes(version):
+                            found.erased.setdefault(key, (version, []))[1].append(number)
+                        else:
+                            found.later[number] += 1
 
     async def _delete(self, replica: Replica, rules: TableRules, found: _Found) -> list[bytes]:
         """Delete a page's erased items, and return the keys of those that are known to be gone."""

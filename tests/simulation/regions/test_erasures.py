@@ -86,8 +86,9 @@ class Updaters:
             cluster.routers[0].call(*operation, go_on)
 
 
-def erase(scene, cluster, table=TABLE):
-    return scene.command(cluster, "Erase", **erase_fields(table, prefixes=[PREFIX])).erasure_id
+def erase(scene, cluster, table=TABLE, **more):
+    fields = erase_fields(table, prefixes=[PREFIX])
+    return scene.command(cluster, "Erase", **fields, **more).erasure_id
 
 
 def state(scene, cluster, table=TABLE, *, counts=False):
@@ -99,8 +100,7 @@ def state(scene, cluster, table=TABLE, *, counts=False):
 
 def await_done(scene, cluster, table=TABLE):
     def is_done():
-        found = state(scene, cluster, table)
-        return found.is_settled and found.is_purged
+        return state(scene, cluster, table).is_settled
 
     scene.until(is_done, "not-erased", lambda: state(scene, cluster, table))
 
@@ -258,7 +258,7 @@ def test_the_disks_are_not_confirmed_while_a_node_is_down():
         node = scene.a.nodes[2]
         node.is_removed = True
         node.end(machine=True)
-        erase(scene, scene.a, "own")
+        erase(scene, scene.a, "own", rewrites_now=True)
         reason = f"storage node {node.name} does not answer"
         scene.until(lambda: state(scene, scene.a, "own").waits_for == reason, "no-reason")
         found = state(scene, scene.a, "own", counts=True)
@@ -266,7 +266,7 @@ def test_the_disks_are_not_confirmed_while_a_node_is_down():
         assert "disks" in [each.kind for each in found.holders]
         node.is_removed = False
         node.restart()
-        await_done(scene, scene.a, "own")
+        scene.until(lambda: state(scene, scene.a, "own").is_purged, "not-rewritten")
 
     play(script, 0, letters="ab")
 
