@@ -2,5 +2,6 @@
 
 Read `rows.py` first, then `sharing.py`: what a table's row has of them, for its partitions and its other regions.
 `relatives.py` finds the table that a request names, and the tables that have history in common with it.
+`coverage.py` says which of those can still bring erased items back.
 `counts.py` has what an erasure would take, and the rules that refuse a key or a prefix.
 """

@@ -22,7 +22,9 @@ def add_erase(commands: Commands) -> None:
         "out of whatever reads the past. List each place that still holds them. Exit code 0: the table is proven "
         "free of them everywhere. 4: it is free here, and the rest goes on.",
     )
-    parser.add_argument("table", metavar="TABLE", help="the table's name")
+    parser.add_argument(
+        "table", metavar="TABLE", help="the name or TableId of a table, or of a deleted one"
+    )
     flags = (
         parser.add_argument(
             "--partition-key",
@@ -78,6 +80,15 @@ def add_erase(commands: Commands) -> None:
         "--allow-no-match",
         "accept a key or prefix without items here, to erase it from backups and other regions",
     )
+    add_consent(
+        parser,
+        "--ancestor",
+        "also erase from the backups of a table that this one was restored from, up to the restored moment; may be"
+        " repeated",
+        action="append",
+        default=[],
+        metavar="TABLE_ID",
+    )
     add_asked(parser)
     changes_cluster(parser, lambda given: given.report is None and not given.dry_run)
     parser.set_defaults(run=_run)
@@ -90,4 +101,8 @@ def _run(flags: argparse.Namespace) -> int:
         raise CommandFailed("give --partition-key or --partition-key-prefix, or else --report")
     if flags.report is not None and (flags.dry_run or flags.rewrite_now):
         raise CommandFailed("--report changes nothing, so it takes no --dry-run or --rewrite-now")
+    if flags.report is not None and flags.ancestor:
+        raise CommandFailed(
+            "--ancestor needs a new erasure: give the keys again, instead of --report"
+        )
     return run_at_admin(flags, lambda admin: erase(admin, flags, sys.stdout, sys.stderr))

@@ -11,6 +11,7 @@ from catalog.erasures.counts import amount_text
 from cli.base.consent import demand_consent
 from cli.base.escaping import printable
 from cli.base.failures import EXIT_INCOMPLETE, EXIT_WOULD_CHANGE, CommandFailed
+from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import Failed, ask_admin
 from datamodel.plurals import counted
@@ -27,13 +28,17 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
     erasure_id, answer = flags.report, {"table": flags.table}
     if erasure_id is None:
         request = _request(flags)
-        count = _ask(admin, request).count
+        checked = _ask(admin, request)
+        count = checked.count
         amount = amount_text(count.items, count.partition_keys, count.table_items)
-        matches = (
-            f"The erasure matches {amount}.{' It repeats an earlier one.' * count.is_repeated}"
-        )
+        where = " The table is deleted, so its last backup was counted." * count.is_of_backup
+        matches = f"The erasure matches {amount}.{where}{' It repeats an earlier one.' * count.is_repeated}"
+        matches = "\n".join((matches, *map(_relative_line, checked.relatives)))
         if flags.dry_run:
-            answer["count"] = _count_as_json(count)
+            answer |= {
+                "count": _count_as_json(count),
+                "relatives": list(map(plain, checked.relatives)),
+            }
             print(json.dumps(answer) if flags.json else matches, file=out)
             return 0 if count.is_repeated else EXIT_WOULD_CHANGE
         print(matches, file=err)
@@ -60,6 +65,8 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
         print("\n\n".join("\n".join(_lines(flags.table, each)) for each in erasures), file=out)
     if not all(map(_is_free_here, erasures)):
         return 1
+    if any(each.relatives for each in erasures):
+        return EXIT_INCOMPLETE
     return 0 if all(_is_done(each, flags) for each in erasures) else EXIT_INCOMPLETE
 
 
@@ -78,6 +85,7 @@ def _request(flags: argparse.Namespace) -> admin_pb2.EraseRequest:
             max_items=0 if flags.yes and flags.max_items is None else flags.max_items,
             allows_broad_prefix=flags.allow_broad_prefix,
             allows_no_match=flags.allow_no_match,
+            ancestors=flags.ancestor,
             rewrites_now=flags.rewrite_now,
         )
     except (UnicodeError, ValueError):
@@ -100,6 +108,7 @@ def _count_as_json(count: admin_pb2.ErasureCount) -> dict[str, Any]:
         "items_by_key": list(count.items_by_key),
         "items_by_prefix": list(count.items_by_prefix),
         "is_repeated": count.is_repeated,
+        "is_of_backup": count.is_of_backup,
     }
 
 
@@ -161,11 +170,26 @@ def _as_json(erasure: admin_pb2.Erasure) -> dict[str, Any]:
         "is_free_in_all_regions": _is_free_here(erasure) and erasure.is_settled,
         "are_disks_rewritten": erasure.is_purged,
         "waits_for": erasure.waits_for or None,
+        "relatives": list(map(plain, erasure.relatives)),
         "holders": [
             {"kind": each.kind, "name": each.name, "last_day": _day(each)}
             for each in erasure.holders
         ],
     }
+
+
+def _relative_line(relative: admin_pb2.ErasureRelative) -> str:
+    """Name a relative that can bring the items back, with the step that ends that."""
+    table_id = relative.table_id
+    if relative.kind == "replica":
+        what, step = f"the replica in {relative.place}", "Erase there"
+    elif relative.place:
+        what = f"the ancestor {relative.name} in the cluster {relative.place}"
+        step = f"Erase with --ancestor {table_id}, and in that cluster if it still runs"
+    else:
+        what = f"the {'deleted ' * relative.is_deleted}{relative.kind} {relative.name}"
+        step = f"Erase from {table_id if relative.is_deleted else relative.name} too"
+    return printable(f"NOT COVERED: {what} can bring the items back. {step}.")
 
 
 def _lines(table: str, erasure: admin_pb2.Erasure) -> Iterator[str]:
@@ -183,6 +207,7 @@ def _lines(table: str, erasure: admin_pb2.Erasure) -> Iterator[str]:
         )
     if erasure.waits_for:
         yield f"Waits for: {printable(erasure.waits_for)}"
+    yield from map(_relative_line, erasure.relatives)
     if erasure.holders:
         yield f"{'STILL HELD BY':<18}{'LAST DAY (UTC)':<16}WHAT"
     for each in erasure.holders:

@@ -26,4 +26,4 @@ class ErasuresFeature(Feature):
             Rewriter(context, retentions),
         )
         live = LiveHolders(context.catalog.view, context.region, retentions, records)
-        self.service = ErasureService(context, live, backups.holders.of, require)
+        self.service = ErasureService(context, live, backups, require)

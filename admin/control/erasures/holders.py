@@ -98,8 +98,8 @@ async def stored_holders(
 ) -> dict[str, list[ErasureHolder]]:
     """Return what `find` finds in the backup store for each of a table's erasures, by their ids.
 
-    What holds an erasure's items holds those of all later ones too. So if two erasures have the same holders, with
-    the same last days, the store is not read for those between them.
+    What holds an erasure's items holds those of all later ones with the same pasts too. So if two erasures have the
+    same holders, with the same last days, the store is not read for those between them.
     """
 
     async def read(row: ErasureRow) -> list[ErasureHolder]:
@@ -112,7 +112,10 @@ async def stored_holders(
         return [(e.kind, e.name, e.last_ms // MS_PER_DAY) for e in found[row.erasure_id]]
 
     found: dict[str, list[ErasureHolder]] = {}
-    spans = [sorted(rows, key=lambda row: row.at_us)]
+    by_pasts: dict[object, list[ErasureRow]] = {}
+    for row in sorted(rows, key=lambda row: row.at_us):
+        by_pasts.setdefault((row.uuids, row.pasts), []).append(row)
+    spans = list(by_pasts.values())
     while spans:
         span = spans.pop()
         for row in (span[0], span[-1]):

@@ -82,7 +82,7 @@ def test_a_dry_run_counts_and_changes_nothing(served, untouched, monkeypatch, pa
     assert ran.code == 3
     assert json.loads(ran.out)["count"] == {
         "items": 10, "partition_keys": 3, "table_items": 140, "items_by_key": [4, 3],
-        "items_by_prefix": [7], "is_repeated": False,
+        "items_by_prefix": [7], "is_repeated": False, "is_of_backup": False,
     }  # fmt: skip
 
 
@@ -228,9 +228,9 @@ def test_a_report_reads_the_table_once_and_the_store_only_where_holders_differ(
     )
     erase_each(TENANTS[12:32])
     served.dynamodb.put_item(TableName=table, Item={"pk": {"S": TENANTS[3]}, "sk": {"S": "1"}})
-    service = served.server.admin.api._erasures
-    find = service._stored_holders
-    monkeypatch.setattr(service, "_stored_holders", lambda row: looks.append(row) or find(row))
+    holders = served.server.admin.backups.holders
+    find = holders.of
+    monkeypatch.setattr(holders, "of", lambda row: looks.append(row) or find(row))
     items_read.clear()
     erasures = erased(served, table, "--report")
     assert (sum(items_read), len(looks) < 12) == (8 // 2 * 7 + 1, True)
