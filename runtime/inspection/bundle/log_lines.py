@@ -34,7 +34,7 @@ NUMBER_FIELDS: Final = frozenset({
 """Fields that are kept if they are numbers, so that a later line with real items in `items` discloses nothing."""
 NAME_FIELDS: Final = frozenset({
     "address", "alarm", "aside", "asker", "backup", "certificate", "cluster", "code", "condition", "dimension",
-    "folder", "from_node", "grpc", "http", "job", "key_id", "kind", "leader", "limit", "link", "lost", "mapping",
+    "folder", "from_node", "grpc", "http", "job", "key_id", "kind", "leader", "limit", "link", "lost",
     "master_key_id", "meaning", "metrics", "mode", "node", "nodes", "operation", "ours", "outcome", "pass", "path",
     "peer", "region", "request_id", "resource", "sender", "stacks", "step", "stream", "table", "tables", "theirs",
     "to_node", "topic", "trigger", "use",

@@ -50,7 +50,8 @@ def test_a_round_waits_for_a_short_base_copy_and_not_for_a_long_one(counters, co
         spy(ArchiveReconciler, "_round") as rounds,
     ):
         row = back_up(counters)
-    assert (rounds.call_count <= 3) == is_awaited
+    # A short copy takes two to four, by when the call falls between the timers. A long one is polled.
+    assert rounds.call_count <= 4 if is_awaited else rounds.call_count > 5
     assert row.at_us / 1e6 - row.created_ms / 1e3 < 1, "the moment waits for no long copy"
 
 

@@ -59,7 +59,7 @@ ROLES = ("router", "leader", "followers")
 BUDGETS = {
     ("PutItem", SLOW_SYNC_S): (Cost(49, 1, 0), Cost(315, 3, 1), Cost(182, 2, 2)),
     ("PutItem", QUICK_SYNC_S): (Cost(49, 1, 0), Cost(267, 2, 1), Cost(89, 1, 1)),
-    ("GetItem", SLOW_SYNC_S): (Cost(43, 1, 0), Cost(26, 1, 0), Cost(0, 0, 0)),
+    ("GetItem", SLOW_SYNC_S): (Cost(43, 1, 0), Cost(25, 1, 0), Cost(0, 0, 0)),
 }
 
 
