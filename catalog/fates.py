@@ -131,7 +131,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     ScalingRow: Fate("auto scaling", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     ArchiveRow: Fate("recovery periods", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
     InsightRow: Fate("Contributor Insights", _WITH_TABLE, _RESTORED, _KEPT, _UNTOUCHED),
-    ErasureRow: Fate("records of erasures", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
+    ErasureRow: Fate("records of erasures", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     Quotas: Fate("quotas", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
     ProgressRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     # Identities

@@ -189,6 +189,7 @@ class RestoreRow:
         failure: Why it failed.
         losses: Which items and seconds the store lacks, a sentence each.
         stretch_moment: If the source is in the stretch cluster, its moment there. `moment` then has only the time.
+        left_out: The source's items that erasures have kept out of the table so far.
     """
 
     table_id: int
@@ -205,6 +206,7 @@ class RestoreRow:
     losses: tuple[str, ...] = ()
     version: int = 1
     stretch_moment: Moment | None = None
+    left_out: int = 0
 
     @property
     def source_name(self) -> str:

@@ -93,6 +93,11 @@ def ancestors_after(
     return (parent, *source.lineage.ancestors)[:ANCESTORS_MAX]
 
 
+def with_ancestors(table: TableDescription, ancestors: tuple[Ancestor, ...]) -> TableDescription:
+    """Return a table, in the same version, with these ancestors."""
+    return replace(table, lineage=replace(table.lineage, ancestors=ancestors))
+
+
 def relatives(known: Sequence[KnownTable], table: TableDescription) -> list[Relative]:
     """Return a table's ancestors, the nearest first, and then its other relatives in this cluster."""
     own, found = uuids_of(table), []

@@ -8,13 +8,13 @@ under that name up to its time.
 """
 
 from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final
 
 from catalog.json_rows import json_row_kind
 from catalog.tables.lineage import Past, past_of
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.erased_keys import ErasedKeys
 
 
@@ -38,6 +38,7 @@ class ErasureRow:
         uuids: The TableIds that its table has had.
         pasts: What else it filters: the ancestors that the request has named, and the table's former
             states in other clusters.
+        is_swept: Whether this cluster has deleted all of its items once.
     """
 
     table_name: str
@@ -51,6 +52,17 @@ class ErasureRow:
     ended_us: int = 0
     uuids: tuple[str, ...] = ()
     pasts: tuple[Past, ...] = ()
+    is_swept: bool = False
+
+    @property
+    def is_of_descendant(self) -> bool:
+        """Whether it is what a descendant's erasure takes from an ancestor (`of_past`)."""
+        return not self.uuids and any(past.is_ancestor for past in self.pasts)
+
+    @property
+    def may_lack_deletions(self) -> bool:
+        """Whether states after its time can have its items, because it has not deleted them all yet."""
+        return bool(self.uuids) and not (self.is_swept or self.ended_us)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +145,31 @@ def is_of(row: ErasureRow, table: TableDescription) -> bool:
     return row.table_name == table.name and (is_earlier or table.replication is not None)
 
 
+def is_own_past(row: ErasureRow, table_name: str, uuids: AbstractSet[str]) -> bool:
+    """Whether a record filters the states of a table with this name and these TableIds, up to its own time."""
+    if row.uuids or row.pasts:
+        return not uuids.isdisjoint(row.uuids)
+    return row.table_name == table_name
+
+
+def of_past(row: ErasureRow, past: Past) -> ErasureRow:
+    """Return a record as it applies to one of its `pasts`. That deletes from no table."""
+    return ErasureRow(
+        row.table_name, row.erasure_id, row.keys, past.until_us, 1, row.asked_us, pasts=(past,)
+    )
+
+
+def filters_of(rows: Iterable[ErasureRow], table: TableDescription, uuid: str) -> list[ErasureRow]:
+    """Return the records that filter a table's states under one of its TableIds, each with its last time there."""
+    found, uuids = [], uuids_of(table)
+    for row in rows:
+        if is_own_past(row, table.name, uuids):
+            found.append(row)
+        else:
+            found += [of_past(row, past) for past in row.pasts if past.uuid == uuid]
+    return found
+
+
 def deletes_from(row: ErasureRow, table: TableDescription | None, table_id: int = 0) -> bool:
     """Whether a record deletes from a table's partitions in this cluster. `table_id` is that of its progress."""
     if table is None or table.is_remote:
@@ -147,14 +184,10 @@ def combined(one: ErasureRow, other: ErasureRow) -> ErasureRow:
         one,
         at_us=max(one.at_us, other.at_us),
         ended_us=ended_us,
+        is_swept=one.is_swept or other.is_swept,
         uuids=tuple(sorted({*one.uuids, *other.uuids})),
         pasts=tuple(dict.fromkeys((*one.pasts, *other.pasts))),
     )
-
-
-def erases_key(erasures: Iterable[ErasureRow], value: AttributeValue, written_us: int) -> bool:
-    """Whether one of the erasures takes an item with this partition key that was written at this time."""
-    return any(written_us <= each.at_us and each.keys.matches(value) for each in erasures)
 
 
 ERASURE_ROWS: Final = json_row_kind("erasure", ErasureRow, row_name)

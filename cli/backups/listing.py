@@ -84,12 +84,14 @@ def render_tables(tables: Iterable[admin_pb2.TableRestore]) -> str:
 
 
 def mishaps(tables: Iterable[admin_pb2.TableRestore]) -> Iterator[str]:
-    """A line for each failure and each loss."""
+    """A line for each failure and each loss, and for the erased items of each table."""
     for each in tables:
         if each.failure:
             yield f"restore of {each.table_name} FAILED: {each.failure}"
         for loss in each.losses:
             yield f"LOST in {each.table_name}: {loss}"
+        if each.left_out:
+            yield f"left out of {each.table_name}: {counted(each.left_out, 'erased item')}"
 
 
 def describe_omission(omission: admin_pb2.Omission) -> str:

@@ -1,8 +1,4 @@
-"""The records of erasures in the backup store, and what they take out of a table's past.
-
-    <prefix>/erasures/<digest of the table's name>/<time>-<erasure id>    `StoredErasure`
-
-No such object is deleted. A record whose time is raised gets a further one.
+"""What the records of erasures take out of a table's past. `erasure_records.py` keeps them in the store.
 
 An erasure's time is that of its last deletion. So a moment up to that time loses all items with its partition keys,
 and a later moment is read as it is: the archive has the deletions, and what else it has under those keys is new.
@@ -13,93 +9,23 @@ has no times to tell which. So readers leave it out, and report that as a loss (
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
-import msgspec
-
-from catalog.erasures.rows import ErasureRow, combined, erases_key
+from catalog.erasures.rows import ErasureRow, combined
 from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.erased_keys import Matcher
 from datamodel.items.items import decode_item, encode_item
 from datamodel.items.key_encoding import KeySchema, key_of
 from datamodel.items.partial_items import open_item
 from runtime.archive.chains import Chain
 from runtime.archive.formats import (
     ArchivedItem,
-    Damaged,
-    NewerArchive,
     Piece,
-    encode_document,
-    erasures_prefix,
 )
-from runtime.archive.listing import read_object
 from runtime.archive.losses import shown_time
 from runtime.archive.reading import Difference
-from runtime.objects.store import NoSuchObject, ObjectStore
-
-VERSION: Final = 1
-
-
-class StoredErasure(msgspec.Struct, frozen=True):
-    """The copy of a record. `row` is the msgpack of an `ErasureRow`, which is decoded once the version is known."""
-
-    version: int
-    row: bytes
-
-
-def erasure_key(prefix: str, row: ErasureRow) -> str:
-    """Return the key of a record's copy. A table's keys sort by time."""
-    return f"{erasures_prefix(prefix, row.table_name)}{row.at_us:020d}-{row.erasure_id}"
-
-
-async def write_erasure(store: ObjectStore, prefix: str, row: ErasureRow) -> None:
-    """Write a record's copy and read it back. Raises `StoreError` and `Damaged`."""
-    key = erasure_key(prefix, row)
-    await store.put(key, encode_document(StoredErasure(VERSION, msgspec.msgpack.encode(row))))
-    await read_erasure(store, key)
-
-
-async def read_erasure(store: ObjectStore, key: str) -> ErasureRow:
-    """Read a record's copy. Raises `StoreError`, and `Damaged` also if it is missing or in another's place."""
-    try:
-        stored = await read_object(store, key, StoredErasure)
-        if stored.version != VERSION:
-            raise NewerArchive(f"{key} has version {stored.version}, which needs a newer release")
-        row = msgspec.msgpack.decode(stored.row, type=ErasureRow)
-    except NoSuchObject as error:
-        raise Damaged(f"{key} is missing") from error
-    except msgspec.MsgspecError as error:
-        raise Damaged(f"{key} holds something else") from error
-    if key != erasure_key(key.rpartition("/erasures/")[0], row):
-        raise Damaged(f"{key} holds another erasure")
-    return row
-
-
-async def newest_keys(store: ObjectStore, prefix: str, after: str = "") -> list[str]:
-    """List the newest copy of each record below a prefix. Raises `StoreError`."""
-    newest = {}
-    async for each in store.objects(prefix, after):
-        folder, _, name = each.key.rpartition("/")
-        newest[folder, name.partition("-")[2] or name] = each.key
-    return list(newest.values())
-
-
-async def read_erasures(
-    store: ObjectStore,
-    store_prefix: str,
-    table_name: str,
-    from_us: int,
-    known: Iterable[ErasureRow] = (),
-) -> list[ErasureRow]:
-    """Return a cluster's records for a table name, from a time on. Those that are `known` are not read again.
-
-    Raises as `read_erasure`: a reader that passed over a record would bring its items back.
-    """
-    prefix, rows = (
-        erasures_prefix(store_prefix, table_name),
-        {erasure_key(store_prefix, row): row for row in known},
-    )
-    keys = await newest_keys(store, prefix, f"{prefix}{from_us:020d}")
-    return [rows.get(key) or await read_erasure(store, key) for key in keys]
+from runtime.objects.store import ObjectStore
 
 
 def merged(rows: Iterable[ErasureRow]) -> tuple[ErasureRow, ...]:
@@ -110,17 +36,15 @@ def merged(rows: Iterable[ErasureRow]) -> tuple[ErasureRow, ...]:
     return tuple(last.values())
 
 
-async def has_changes_until(store: ObjectStore, piece: Piece, at_us: int, until_us: int) -> bool:
-    """Whether a segment of a moment's piece has a change up to an earlier time. Raises `StoreError`.
+async def first_change_us(store: ObjectStore, piece: Piece, at_us: int) -> int:
+    """Return the time of the first change in the segments of a moment's piece; a later time if there is none.
 
-    If none has, the piece's objects hold nothing that was deleted up to then: its base copy is later, or else the
-    same as at that time.
+    The piece's objects hold nothing that was deleted before then: its base copy is later, or else the same as at
+    that time. Raises `StoreError`.
     """
-    for run in piece.runs:
-        async for each in Chain(run, piece.start, piece.end, at_us, lambda _: None).slices(store):
-            if each.name.first_us <= until_us:
-                return True
-    return False
+    chains = (Chain(run, piece.start, piece.end, at_us, lambda _: None) for run in piece.runs)
+    times = [each.name.first_us for chain in chains async for each in chain.slices(store)]
+    return min(times, default=at_us + 1)
 
 
 class Unknown(Exception):
@@ -139,7 +63,7 @@ def _repeated(row: ErasureRow) -> str:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Erased:
     """The erasures that a reader of one table obeys. Pure.
 
@@ -153,7 +77,15 @@ class Erased:
     schema: KeySchema | None = None
     unfinished: tuple[ErasureRow, ...] = ()
 
-    @property
+    @cached_property
+    def _matcher(self) -> Matcher[ErasureRow]:
+        return Matcher((row.keys, row) for row in self.rows)
+
+    @cached_property
+    def _unfinished(self) -> Matcher[ErasureRow]:
+        return Matcher((row.keys, row) for row in self.unfinished)
+
+    @cached_property
     def last_us(self) -> int:
         """The time of the last of them; 0 if there is none."""
         return max((row.at_us for row in self.rows), default=0)
@@ -169,16 +101,15 @@ class Erased:
     def _matching(self, key: Mapping[str, AttributeValue]) -> list[ErasureRow]:
         if self.schema is None:
             return []
-        return [row for row in self.rows if row.keys.matches(key[self.schema.partition_name])]
+        return self._matcher.matching(key[self.schema.partition_name])
 
     def why_unknown(self, key: Mapping[str, AttributeValue], at_us: int) -> str:
         """Return why a moment's item with this key may be erased or a later write; empty if that is known."""
         rows = [row for row in self._matching(key) if at_us <= row.at_us]
         if rows or self.schema is None:
             return _repeated(rows[0]) if rows and all(is_unsure(row, at_us) for row in rows) else ""
-        for row in self.unfinished:
-            if row.keys.matches(key[self.schema.partition_name]):
-                return f"the items under the keys of the erasure {row.erasure_id}, until that has ended"
+        if rows := self._unfinished.matching(key[self.schema.partition_name]):
+            return f"the items under the keys of the erasure {rows[0].erasure_id}, until that has ended"
         return ""
 
     def unknown(self, items: Iterable[ArchivedItem], at_us: int) -> list[str]:
@@ -201,7 +132,8 @@ class Erased:
         for item in items:
             # The items of one partition key come together.
             if (value := open_item(item.body, (name,))[name]) != last:
-                last, chosen = value, erased if erases_key(self.rows, value, at_us) else kept
+                is_erased = any(at_us <= row.at_us for row in self._matcher.matching(value))
+                last, chosen = value, erased if is_erased else kept
             chosen.append(item)
         return kept, erased
 

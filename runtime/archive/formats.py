@@ -4,7 +4,7 @@
         access                                   `AccessCopy`: its identities and policies, as they are now
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
-        erasures/<digest of the name>/           the records of a table's erasures (`erasures.py`)
+        erasures/<digest of the name>/           the records of a table's erasures (`erasure_records.py`)
         idle                                     `IdleWindows`: how far the tables without changes are
         kms/<key id>                             `KmsKey`: a built-in key
         tables/<uuid>/<window>/                  the folder of a window
@@ -14,6 +14,7 @@
             bases/<base name>                    `Base`, written when all its parts are there
             progress/<time>-<time>               `Progress`: how far each partition is; the last one counts
         tables/<uuid>/copy-<digest>/             `parts/` and `bases/` of one backup, without erased items
+    erased-pasts/                                what erasures take from the tables of other clusters
 
     envelope = "QRA" · version u8 · BLAKE2b-128 of the rest · zstd of msgpack
 
@@ -42,6 +43,8 @@ the items where no request finds them. A manifest of this version may undo chang
 COMPRESSION_LEVEL: Final = 3
 SENTINEL_SUFFIX: Final = "-s"
 """Suffix of the name of a window that has a sentinel."""
+
+ERASED_PASTS: Final = "erased-pasts/"
 
 _MAGIC: Final = b"QRA"
 ENCRYPTED_HEAD: Final = _MAGIC + b"\x02"

@@ -32,6 +32,7 @@ from runtime.access.secret_cipher import (
 from runtime.archive.formats import (
     ENCRYPTED_HEAD,
     ENVELOPE_SIZE,
+    ERASED_PASTS,
     Damaged,
     envelope,
     open_envelope,
@@ -51,8 +52,9 @@ PLAIN: Final = ""
 
 _MAC_SIZE: Final = 32
 _OF_ITEMS: Final = re.compile(r"[^/]+/[^/]+/tables/([^/]+)/[^/]+/(?:changes|parts)/")
-_FOR_PEOPLE: Final = re.compile(r"[^/]+/[^/]+/imports/")
-"""Matches the error lists of imports. Users read those without Quorate, so they stay plain."""
+_AS_GIVEN: Final = re.compile(rf"[^/]+/[^/]+/imports/|{ERASED_PASTS}")
+"""Matches what is stored as it is given. Users read the error lists of imports without Quorate. The records about
+other clusters' pasts are encrypted already, for readers that lack this cluster's keys."""
 
 ObjectKey: TypeAlias = MasterKey | TableKey | None
 _T = TypeVar("_T")
@@ -191,7 +193,7 @@ class EncryptedStore:
         Only the start of the object is read, and nothing is authenticated. There are none if no key matters: the
         object is meant to be plain, or its header is damaged.
         """
-        if _FOR_PEOPLE.match(key):
+        if _AS_GIVEN.match(key):
             return frozenset()
         start, chunks = b"", self._store.read(key)
         try:
@@ -245,7 +247,7 @@ class EncryptedStore:
             self._changing -= Counter(keys)
 
     def _key_for(self, name: str) -> ObjectKey:
-        if _FOR_PEOPLE.match(name):
+        if _AS_GIVEN.match(name):
             return None
         return self._keys.key_for(table_of_items(name))
 
@@ -292,7 +294,7 @@ class EncryptedStore:
         return found
 
     async def _why_refused(self, name: str, found: _Fetched) -> str:
-        if found.master_key_id or self._suspicion is None or _FOR_PEOPLE.match(name):
+        if found.master_key_id or self._suspicion is None or _AS_GIVEN.match(name):
             return ""
         key = None if found.header is None else found.header.table_key
         return await self._suspicion(self, name, key)

@@ -4,6 +4,7 @@ from admin.control.backups.backup_jobs import BackupJobs
 from admin.control.backups.bulk_puts.jobs import BulkPutJobs
 from admin.control.backups.cuts import Cuts
 from admin.control.backups.deletes import Deletes
+from admin.control.backups.erasures.ancestry import Ancestry
 from admin.control.backups.erasures.clean_plans import CleanPlans
 from admin.control.backups.erasures.holders import Holders
 from admin.control.backups.erasures.records import ErasureRecords
@@ -87,6 +88,7 @@ class Backups(Feature):
             Sweeper(catalog, prefix, self.deletes, context.platform.deletion_clock),
             OldRecords(catalog, prefix, context.platform.deletion_clock),
             self.erasures,
+            Ancestry(catalog, self.cuts, prefix),
         )
         staging = None
         if context.stretch is not None:
@@ -100,7 +102,6 @@ class Backups(Feature):
         self._restores = RestoreJobs(
             catalog,
             self.cuts,
-            self.erasures,
             self.loads,
             self.long_steps,
             platform.now,

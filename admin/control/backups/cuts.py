@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from math import inf
 from typing import Final, NoReturn
@@ -12,14 +13,18 @@ from admin.control.backups.key_ranges import KeyRange
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import Waits
-from catalog.backups.rows import Moment, Window
+from catalog.backups.rows import BackupRow, Moment, Window
 from catalog.backups.times import SPOILED, is_overdue, is_unanswered, moment_of_call_us, spoiled_at
-from catalog.erasures.rows import ErasureRow
-from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema
-from runtime.archive.erasures import NOTHING_ERASED, Erased, Unknown, merged, read_erasures
+from catalog.erasures.relatives import known_tables, with_ancestors
+from catalog.erasures.rows import ErasureRow, filters_of, pasts_of, uuids_of
+from catalog.json_rows import table_of_text
+from catalog.tables.table_descriptions import TableDescription
+from datamodel.items.key_encoding import KEYSPACE_SIZE
+from runtime.archive.erasure_records import RecordReader
+from runtime.archive.erasures import NOTHING_ERASED, Erased, Unknown, merged
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress, store_prefix_in
 from runtime.archive.idle import extended
-from runtime.archive.listing import idle_windows, read_backup, read_progress
+from runtime.archive.listing import archives, idle_windows, log_damage, read_backup, read_progress
 from runtime.archive.losses import shown_time
 from runtime.archive.plans import WindowReader
 from runtime.archive.ranges import KeyRanges
@@ -68,6 +73,11 @@ def _refuse(loss: str) -> NoReturn:
     raise lost([loss])
 
 
+def _uuid_in(moment: Moment) -> str:
+    """Return the TableId in the name of a moment's window; empty for a backup."""
+    return "" if moment.backup else moment.folder.rpartition("/")[0].rpartition("/")[2]
+
+
 class Cuts:
     """Reads moments. Every call raises `StoreError` when the store fails, and may be repeated.
 
@@ -90,6 +100,7 @@ class Cuts:
         self._reconciler = reconciler
         self._prefix = prefix
         self._wall_clock = wall_clock
+        self._records = RecordReader()
         self._chosen: dict[tuple[int, int], int] = {}  # "the latest", by table and time of asking
 
     async def fix(self, moment: Moment, asked_ms: int) -> Moment:
@@ -181,30 +192,85 @@ class Cuts:
     def _now_ms(self) -> int:
         return int(self._wall_clock() * 1000)
 
-    async def erased(
-        self, moment: Moment, schema: KeySchema, *names: str, from_us: int | None = None
-    ) -> Erased:
-        """Return the erasures that apply to a fixed moment of a table, or with `from_us` to its times from then on.
+    async def source(self, moment: Moment, table_name: str) -> TableDescription:
+        """Return the table of a fixed moment, as it is now or was last described. Raises `Lost`."""
+        view, store, uuid = self._view, self._prefix.store, _uuid_in(moment)
+        try:
+            if moment.backup:
+                with suppress(NoSuchObject):
+                    table = table_of_text((await read_backup(store, moment.backup)).row.table)
+                    # A backup of 1.0.0rc2 lacks the ancestors that its table has got since.
+                    live = view.tables.get(table_name)
+                    is_same = live is not None and table.uuid in uuids_of(live)
+                    return (
+                        with_ancestors(table, live.lineage.ancestors) if live and is_same else table
+                    )
+        except Damaged as error:
+            raise lost([f"all items: {error}"]) from error
+        for table, _, backups in known_tables(view.tables.values(), view.rows(BackupRow).values()):
+            ids = table.table_id, table.converted_from, *(each.table_id for each in backups)
+            if uuid in uuids_of(table) if uuid else moment.table_id and moment.table_id in ids:
+                return table
+        if uuid:
+            for each in await archives(
+                store, store_prefix_in(moment.folder), log_damage, table_name
+            ):
+                if uuid in uuids_of(table := table_of_text(each.table)):
+                    return table
+        missing = moment.backup or f"the description of the table in {moment.folder}"
+        raise lost([f"all items: {missing} is missing"])
 
-        `names` are the table's, and that of a table into which it is restored. This cluster's records count for
-        both, and those of the cluster that has archived the moment for the first.
+    async def erased(
+        self,
+        moment: Moment,
+        table: TableDescription,
+        *,
+        from_us: int | None = None,
+        with_unswept: bool = False,
+    ) -> Erased:
+        """Return the erasures that cover a fixed moment of a table, or with `from_us` its times from then on.
+
+        They are those of this cluster and of the one that has archived the moment, and those of descendants
+        anywhere that have named the table. A cluster in which the table lives obeys no descendant: it has the items
+        anyway, and a rewind would delete them.
+
+        With `with_unswept`, an erasure that is still deleting covers all times.
 
         Raises:
             Lost: A record cannot be read, whatever loss is accepted.
         """
-        own = self._view.rows(ErasureRow).values() if self._knows_erasures else ()
         from_us = moment.at_us if from_us is None else from_us
-        known = [row for row in own if row.table_name in names and row.at_us >= from_us]
-        prefix, rows = self._prefix, list(known)
-        places = set() if prefix.given is None else {(prefix.folder, name) for name in names}
-        if source := moment.backup or moment.folder:
-            places.add((store_prefix_in(source), names[0]))
+        own = self._view.rows(ErasureRow).values() if self._knows_erasures else ()
+        live = self._view.tables.get(table.name) if self._knows_erasures else None
+        lives = live is not None and not uuids_of(live).isdisjoint(uuids_of(table))
+        uuid, prefix, rows = _uuid_in(moment) or table.uuid, self._prefix, list(own)
+        known = [row for row in rows if row.table_name == table.name]
         try:
-            for folder, name in sorted(places):
-                rows += await read_erasures(prefix.store, folder, name, from_us, known)
+            if prefix.given is not None:
+                source = moment.backup or moment.folder or prefix.folder
+                for folder in sorted({prefix.folder, store_prefix_in(source)}):
+                    rows += await self._records.named(
+                        prefix.store,
+                        folder,
+                        table.name,
+                        from_us,
+                        known,
+                        with_earlier=with_unswept and folder != prefix.folder,
+                    )
+                for past in pasts_of(table):
+                    if past.uuid == uuid:
+                        rows += await self._records.of_past(prefix.store, past)
         except Damaged as error:
             raise Lost(f"The record of an erasure cannot be read: {error}") from error
-        return Erased(merged(rows), schema) if rows else NOTHING_ERASED
+        found = []
+        for row in merged(filters_of(rows, table, uuid)):
+            if row.is_of_descendant and (lives or row.at_us < moment.at_us):
+                continue  # the table has kept the items after the fork, so no lost deletion matters
+            if with_unswept and row.may_lack_deletions:
+                found.append(replace(row, at_us=max(row.at_us, moment.at_us)))
+            elif row.at_us >= from_us:
+                found.append(row)
+        return Erased(tuple(found), table.key_schema) if found else NOTHING_ERASED
 
     async def whole_plan(self, moment: Moment) -> Plan:
         """Return a fixed moment's plan. Raises `Lost` if it lacks objects, or old items that it needs."""
@@ -276,8 +342,12 @@ class Cuts:
         plan: Plan,
         keys: KeyRange,
         on_loss: Callable[[str], None],
+        on_erased: Callable[[list[ArchivedItem]], None] = lambda _: None,
     ) -> AsyncGenerator[list[ArchivedItem], None]:
-        """Yield a range of the items of a fixed moment's plan, like `items`, from the pieces that have it."""
+        """Yield a range of the items of a fixed moment's plan, like `items`, from the pieces that have it.
+
+        `on_erased` gets the items that are left out, before any later item is yielded.
+        """
         pieces = [
             piece
             for piece in plan.pieces
@@ -286,7 +356,10 @@ class Cuts:
         reader = self._reader(moment, msgspec.structs.replace(plan, pieces=pieces), on_loss)
         # A reader begins behind a key, and every key of the range is behind this one.
         async for page in self._checked(moment, reader.items(keys.start[:-1])):
-            items, _ = await sorted_out(between(page, *keys), erased, moment, moment.at_us, on_loss)
+            items, gone = await sorted_out(
+                between(page, *keys), erased, moment, moment.at_us, on_loss
+            )
+            on_erased(gone)
             if items:
                 yield items
             if not keys.overlaps(page[-1].key, None):
@@ -399,7 +472,7 @@ async def sorted_out(
 
     An item that may be a later write is a loss: it raises `Lost` unless the moment accepts that.
     """
-    if not erased.count(at_us):
+    if not erased.rows or erased.last_us < at_us:
         return items, []
     kept, gone = await asyncio.to_thread(erased.sort_out, items, at_us)
     for loss in await asyncio.to_thread(erased.unknown, gone, moment.at_us) if gone else ():

@@ -3,7 +3,7 @@
 Keys are those of `ArchivedItem`, without a table's id.
 """
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
 from functools import reduce
 from typing import Final, NamedTuple, Self
@@ -55,13 +55,17 @@ def next_range(
 
 
 class Span(NamedTuple):
-    """The items from `start` up to `end`, which is not among them: the last key, their number and their size."""
+    """The items from `start` up to `end`, which is not among them: the last key, their number and their size.
+
+    `left_out` counts the erased items of the source between these keys.
+    """
 
     start: bytes
     end: bytes
     last_key: bytes = b""
     item_count: int = 0
     size_bytes: int = 0
+    left_out: int = 0
 
     @classmethod
     def of(cls, start: bytes, page: Sequence[ArchivedItem]) -> Self:
@@ -78,7 +82,33 @@ class Span(NamedTuple):
             following.last_key or self.last_key,
             self.item_count + following.item_count,
             self.size_bytes + following.size_bytes,
+            self.left_out + following.left_out,
         )
+
+
+class LeftOut:
+    """The erased items that the reader of one range has passed, until a span counts them."""
+
+    def __init__(self) -> None:
+        self._keys: deque[bytes] = deque()
+
+    def add(self, items: Sequence[ArchivedItem]) -> None:
+        """Note items, which come in the order of keys."""
+        self._keys.extend(item.key for item in items)
+
+    def counted(self, span: Span) -> Span:
+        """Return the next span with the number of those before its end."""
+        count = 0
+        while self._keys and self._keys[0] < span.end:
+            self._keys.popleft()
+            count += 1
+        return span._replace(left_out=count)
+
+    def rest(self, start: bytes) -> Span:
+        """Return the span from the end of the last one over all that remain."""
+        if not self._keys:
+            return Span(start, start)
+        return self.counted(Span(start, self._keys[-1] + b"\0", self._keys[-1]))
 
 
 class Written(NamedTuple):
@@ -87,6 +117,7 @@ class Written(NamedTuple):
     The job's argument `after` is the last key of `first`, whose counts are in the restore's row. A job from
     1.0.0rc1 has only these. `spans_1` has the others, each as
     `START:END:LAST_KEY:COUNT:BYTES` with keys in hex, and commas between them. Another form gets another name.
+    `left_out` has `START:COUNT` for those of them that have left out items.
 
     Attributes:
         first: The span that begins before all keys.
@@ -97,11 +128,15 @@ class Written(NamedTuple):
     others: tuple[Span, ...] = ()
 
     @classmethod
-    def stored(cls, args: Mapping[str, str | int], item_count: int, size_bytes: int) -> "Written":
+    def stored(
+        cls, args: Mapping[str, str | int], item_count: int, size_bytes: int, left_out: int = 0
+    ) -> "Written":
         """Read it from a job's arguments and the counts of its row."""
         after = bytes.fromhex(str(args.get("after", "")))
-        first = Span(b"", after and after + b"\0", after, item_count, size_bytes)
-        others = map(_parse, filter(None, str(args.get("spans_1", "")).split(",")))
+        first = Span(b"", after and after + b"\0", after, item_count, size_bytes, left_out)
+        counts = dict(each.split(":") for each in str(args.get("left_out", "")).split(",") if each)
+        spans = map(_parse, filter(None, str(args.get("spans_1", "")).split(",")))
+        others = (each._replace(left_out=int(counts.get(each.start.hex(), 0))) for each in spans)
         # In a job that an admin of 1.0.0rc1 has advanced, `first` may cover spans, whose items it has counted.
         return reduce(
             Written.plus, (span for span in others if span.start >= first.end), Written(first)
@@ -109,7 +144,12 @@ class Written(NamedTuple):
 
     def args(self) -> dict[str, str]:
         """Return the job's arguments for it."""
-        return {"after": self.first.last_key.hex(), "spans_1": ",".join(map(_text, self.others))}
+        counts = (f"{each.start.hex()}:{each.left_out}" for each in self.others if each.left_out)
+        return {
+            "after": self.first.last_key.hex(),
+            "spans_1": ",".join(map(_text, self.others)),
+            "left_out": ",".join(counts),
+        }
 
     def plus(self, span: Span) -> "Written":
         """Return it with a further span, which lies in a gap."""

@@ -9,7 +9,8 @@
 The new table has its source's secret, so the items come in its own order. Those with plain keys get new keys, and
 are sorted in rounds (`sorting.py`). The job then notes the last old key of each round.
 
-`fill` leaves out erased items. If an erasure comes meanwhile, `settle` reads the source again and deletes them.
+`fill` leaves out erased items, and counts them. If an erasure comes meanwhile, `settle` reads the source again and
+deletes them. It also gives the table its ancestors.
 
 A restore that cannot be right fails: its table is deleted, and its row says why. If the source is in the stretch
 cluster, `begin` has a staging table filled there, and `fill` reads that (`strong_tables/staging.py`).
@@ -23,21 +24,24 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from admin.control.backups.cuts import Cuts, Lost, lost, sorted_out, told
-from admin.control.backups.erasures.records import ErasureRecords
-from admin.control.backups.key_ranges import ALL_KEYS, KeyRange, Span, Written
+from admin.control.backups.key_ranges import ALL_KEYS, KeyRange, LeftOut, Span, Written
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
 from admin.control.backups.sorting import next_round
 from admin.control.backups.strong_tables.staging import Staging
 from admin.control.jobs import NotYet
 from catalog.backups.rows import RestoreRow, row_name
+from catalog.cluster_version import Version
+from catalog.erasures.relatives import ancestors_after, with_ancestors
+from catalog.erasures.rows import ErasureRow, is_own_past
 from catalog.job_kinds import Step
 from catalog.rows import JobRow
+from catalog.tables.lineage import Ancestor
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key
 from datamodel.items.partial_items import reader_of
 from runtime.archive.erasures import NOTHING_ERASED, Erased
-from runtime.archive.formats import ArchivedItem, BaseName, Damaged
+from runtime.archive.formats import ArchivedItem, BaseName, Damaged, store_prefix_in
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
 from runtime.encryption.objects import KeyMissing
 
@@ -47,7 +51,7 @@ _ERASURES: Final = "erasures"
 """The job's argument: how many erasures the table is known to obey."""
 
 _Pages: TypeAlias = AsyncIterator[list[ArchivedItem]]
-_Read: TypeAlias = Callable[[KeyRange], _Pages]
+_Read: TypeAlias = Callable[[KeyRange, LeftOut], _Pages]
 
 
 class _OtherKeys(Exception):
@@ -65,7 +69,7 @@ class _Filling:
         self, catalog: CatalogClient, now: Callable[[], float], job: JobRow, row: RestoreRow
     ) -> None:
         self.job = job
-        self.written = Written.stored(job.args, row.item_count, row.size_bytes)
+        self.written = Written.stored(job.args, row.item_count, row.size_bytes, row.left_out)
         self.losses = list(row.losses)
         self._row = row
         self._catalog = catalog
@@ -88,6 +92,7 @@ class _Filling:
             self._row,
             item_count=first.item_count,
             size_bytes=first.size_bytes,
+            left_out=first.left_out,
             losses=told(self.losses),
             version=self._row.version + 1,
         )
@@ -103,7 +108,6 @@ class RestoreJobs:
         self,
         catalog: CatalogClient,
         cuts: Cuts,
-        erasures: ErasureRecords,
         loads: Loads,
         long_steps: LongSteps,
         now: Callable[[], float],
@@ -114,7 +118,6 @@ class RestoreJobs:
         self._staging = staging
         self._catalog = catalog
         self._cuts = cuts
-        self._erasures = erasures
         self._loads = loads
         self._long_steps = long_steps
         self._now = now
@@ -150,17 +153,12 @@ class RestoreJobs:
             if plan.losses and not moment.accepts_loss:
                 raise lost(plan.losses)
             moment, size_bytes = replace(moment, at_us=plan.at_us), plan.size_bytes
-            erased, _ = await self._erased(replace(row, moment=moment), table)
-            if row.source_name == table.name:
-                # Under another name they would apply to this cluster's own table of the source's name.
-                await self._erasures.adopt(moment, table.name)
+            count = len((await self._erased(replace(row, moment=moment), table))[0].rows)
         else:
             staged = await self._stretch_staging().fill(row, table)
             moment, size_bytes = replace(row.moment, at_us=staged.moment.at_us), staged.size_bytes
-            erased = (
-                NOTHING_ERASED  # the stretch cluster obeys its records, and `settle` this region's
-            )
-        args = {**job.args, "size_bytes": size_bytes, _ERASURES: len(erased.rows)}
+            count = 0
+        args = {**job.args, "size_bytes": size_bytes, _ERASURES: count}
         following = replace(job, step=Step.PLACE, args=args, version=job.version + 1)
         fixed = replace(row, moment=moment, version=row.version + 1)
         await self._catalog.write([update(following), update(fixed)])
@@ -171,12 +169,32 @@ class RestoreJobs:
 
         The deletions of an erasure may be among the losses. The oldest base copy counts then, not the moment.
         """
-        at_us = row.moment.at_us
+        moment, at_us = row.moment, row.moment.at_us
+        if row.stretch_moment is not None:
+            # The stretch cluster has obeyed its own records. This region has those of the table's regional times.
+            above = self._stretch_staging().ancestors(table)
+            uuids = above[0].uuids if above else set()
+            records = self._catalog.view.rows(ErasureRow).values()
+            rows = (
+                e for e in records if e.at_us >= at_us and is_own_past(e, row.source_name, uuids)
+            )
+            return Erased(tuple(rows), table.key_schema), at_us
         if row.losses:
-            names = (BaseName.of(each.base) for each in (await self._cuts.plan(row.moment)).pieces)
+            names = (BaseName.of(each.base) for each in (await self._cuts.plan(moment)).pieces)
             at_us = min([at_us, *(name.time_us for name in names if name)])
-        tables = row.source_name, table.name
-        return await self._cuts.erased(row.moment, table.key_schema, *tables, from_us=at_us), at_us
+        source = await self._cuts.source(moment, row.source_name)
+        return await self._cuts.erased(moment, source, from_us=at_us, with_unswept=True), at_us
+
+    async def _ancestors(self, row: RestoreRow, table: TableDescription) -> tuple[Ancestor, ...]:
+        """Return the ancestors of a restore's table, which has obeyed the erasures up to now."""
+        if not self._catalog.view.is_at_least(Version.RC3):
+            return ()  # `erasures/ancestry.py` adds them
+        if row.stretch_moment is not None:
+            return self._stretch_staging().ancestors(table)
+        moment, now_us = row.moment, int(self._wall_clock() * 1_000_000)
+        source = await self._cuts.source(moment, row.source_name)
+        prefix = store_prefix_in(moment.backup or moment.folder)
+        return ancestors_after(source, prefix, moment.at_us, now_us)
 
     def _stretch_staging(self) -> Staging:
         if self._staging is None:
@@ -190,17 +208,20 @@ class RestoreJobs:
             # A range that began within a piece would read all the changes of that piece once more.
             bounds = [piece.start[KEYSPACE_SIZE:] for piece in plan.pieces]
             erased, _ = await self._erased(row, table)
-            read = partial(
-                self._cuts.items_in, row.moment, erased, plan, on_loss=filling.losses.append
-            )
+
+            def read(keys: KeyRange, left_out: LeftOut) -> _Pages:
+                on_loss = filling.losses.append
+                return self._cuts.items_in(row.moment, erased, plan, keys, on_loss, left_out.add)
+
             await self._write(table, read, bounds, filling)
         else:
             staging = self._stretch_staging()
             staged = await staging.fill(row, table)
             bounds = await self._loads.bounds(table)
             await self._write(
-                table, partial(staging.items, table, staged.table_id), bounds, filling
+                table, lambda keys, _: staging.items(table, staged.table_id, keys), bounds, filling
             )
+            filling.written = Written(filling.written.first._replace(left_out=staged.left_out))
             if (item_count := filling.written.first.item_count) != staged.item_count:
                 raise Lost(f"The staging table gave {item_count} of {staged.item_count} items")
         assert not filling.written.others
@@ -222,11 +243,12 @@ class RestoreJobs:
         self, table: TableDescription, read: _Read, filling: _Filling, keys: KeyRange
     ) -> None:
         """Write a range of a source. Its first key shows whether the keys were made with the table's secret."""
-        at, pages = keys.start, read(keys)
+        at, left_out = keys.start, LeftOut()
+        pages = read(keys, left_out)
 
         async def count(page: list[ArchivedItem]) -> None:
             nonlocal at
-            span = Span.of(at, page)
+            span = left_out.counted(Span.of(at, page))
             at = span.end
             await filling.count(span)
 
@@ -234,15 +256,17 @@ class RestoreJobs:
             if _rekeyed(table, first[:1]) != first[:1]:
                 raise _OtherKeys
             await self._loads.fill(table, _following(first, pages), count)
-        if keys.end is not None and at < keys.end:
-            filling.written = filling.written.plus(Span(at, keys.end))
+        rest = left_out.rest(at)
+        rest = rest._replace(end=keys.end or rest.end)
+        if at < rest.end:
+            filling.written = filling.written.plus(rest)
 
     async def _write_rekeyed(self, table: TableDescription, read: _Read, filling: _Filling) -> None:
-        start = filling.written.first.end
+        start, left_out = filling.written.first.end, LeftOut()
         sorter, sorted_bytes, span, looked_at = next_round(0), 0, Span(start, start), self._now()
-        async for page in read(KeyRange(start, None)):
+        async for page in read(KeyRange(start, None), left_out):
             await asyncio.to_thread(sorter.add, await asyncio.to_thread(_rekeyed, table, page))
-            span = span.plus(Span.of(span.end, page))
+            span = span.plus(left_out.counted(Span.of(span.end, page)))
             if sorter.is_full:
                 await self._loads.fill_sorted(table, sorter)
                 await filling.count(span)
@@ -253,10 +277,13 @@ class RestoreJobs:
                 looked_at = self._now()
         if span.item_count:
             await self._loads.fill_sorted(table, sorter)
+        span = span.plus(left_out.rest(span.end))
+        if span.start < span.end:
             await filling.count(span)
 
     async def _settle(self, job: JobRow, row: RestoreRow, table: TableDescription) -> JobRow | None:
-        writes = await self._loads.settle(table)
+        writes = await self._loads.settle(with_ancestors(table, await self._ancestors(row, table)))
+        await self._catalog.catch_up()
         erased, at_us = await self._erased(row, table)
         if len(erased.rows) != job.args.get(_ERASURES, 0):
             with self._long_steps.turn(is_restore=True):
@@ -275,18 +302,20 @@ class RestoreJobs:
     ) -> JobRow:
         """Delete a source's erased items from the table, which takes no late put any more, and count the others."""
         pages: _Pages
+        item_count = size_bytes = left_out = 0
         if row.stretch_moment is None:
             pages = self._cuts.items(row.moment, NOTHING_ERASED)
         else:
             staging = self._stretch_staging()
-            pages = staging.items(table, (await staging.fill(row, table)).table_id, ALL_KEYS)
-        item_count = size_bytes = 0
+            staged = await staging.fill(row, table)
+            pages, left_out = staging.items(table, staged.table_id, ALL_KEYS), staged.left_out
         losses = list(row.losses)
         async for page in pages:
             kept, gone = await sorted_out(page, erased, row.moment, at_us, losses.append)
             if gone:
                 await self._loads.delete(table, await asyncio.to_thread(_rekeyed, table, gone))
             item_count += len(kept)
+            left_out += len(gone)
             size_bytes += sum(item.size for item in kept)
         await self._loads.wait_out()  # a late deletion must not meet a client's write
         args = {**job.args, _ERASURES: len(erased.rows)}
@@ -295,6 +324,7 @@ class RestoreJobs:
             row,
             item_count=item_count,
             size_bytes=size_bytes,
+            left_out=left_out,
             losses=told(losses),
             version=row.version + 1,
         )

@@ -220,4 +220,5 @@ def _table_restore(row: RestoreRow) -> admin_pb2.TableRestore:
         size_bytes=row.size_bytes,
         failure=row.failure,
         losses=row.losses,
+        left_out=row.left_out,
     )

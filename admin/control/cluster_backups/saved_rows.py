@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import msgspec
 
 from catalog.cluster_backups.omissions import Omission
+from catalog.erasures.rows import ErasureRow
 from catalog.fates import FATES, InBackup
 from catalog.identities.directory import Rows
 from catalog.row_kinds import Row, RowT
@@ -45,7 +46,9 @@ def parsed_rows(saved: Iterable[bytes]) -> ParsedRows:
             row = None
         if row is not None and FATES[type(row)].backup is InBackup.ROWS:
             rows.append(row)
-        else:
+        elif not isinstance(
+            row, ErasureRow
+        ):  # 1.0.0rc2 saved those. Restores read them in the store.
             reason = "only a newer release can restore it"
             omissions.append(Omission(item["pk"]["S"], item["sk"]["S"], reason))
     return ParsedRows(tuple(rows), tuple(omissions))

@@ -318,7 +318,7 @@ class Verifier:
         losses: list[str] = []
         moment = replace(source.moment, accepts_loss=True)
         try:
-            erased = await empty.cuts.erased(moment, source.table.key_schema, source.table.name)
+            erased = await empty.cuts.erased(moment, source.table)
             async for items in empty.cuts.items(
                 moment, erased, on_loss=losses.append, throttle=throttle
             ):

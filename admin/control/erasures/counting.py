@@ -83,7 +83,7 @@ class BackupCounter(Counter):
         # A damaged backup must not keep the others from being erased from.
         moment = Moment(backup.table_id, backup.at_us, backup=backup.manifest, accepts_loss=True)
         try:
-            erased = await self._cuts.erased(moment, table.key_schema, table.name)
+            erased = await self._cuts.erased(moment, table)
             async for items in self._cuts.items(
                 moment, erased, on_loss=lambda _: None, ranges=KeyRanges(ranges)
             ):

@@ -94,38 +94,16 @@ class LiveHolders:
 
 
 async def stored_holders(
-    rows: Sequence[ErasureRow], find: Callable[[ErasureRow], Awaitable[list[Holder]]]
+    rows: Sequence[ErasureRow],
+    find: Callable[[Sequence[ErasureRow]], Awaitable[dict[str, list[Holder]]]],
 ) -> dict[str, list[ErasureHolder]]:
-    """Return what `find` finds in the backup store for each of a table's erasures, by their ids.
-
-    What holds an erasure's items holds those of all later ones with the same pasts too. So if two erasures have the
-    same holders, with the same last days, the store is not read for those between them.
-    """
-
-    async def read(row: ErasureRow) -> list[ErasureHolder]:
-        try:
-            return [ErasureHolder(**each._asdict()) for each in await find(row)]
-        except (StoreError, Damaged) as error:
-            return [ErasureHolder(kind="backup store", name=f"cannot be read: {error}")]
-
-    def days(row: ErasureRow) -> list[tuple[str, str, int]]:
-        return [(e.kind, e.name, e.last_ms // MS_PER_DAY) for e in found[row.erasure_id]]
-
-    found: dict[str, list[ErasureHolder]] = {}
-    by_pasts: dict[object, list[ErasureRow]] = {}
-    for row in sorted(rows, key=lambda row: row.at_us):
-        by_pasts.setdefault((row.uuids, row.pasts), []).append(row)
-    spans = list(by_pasts.values())
-    while spans:
-        span = spans.pop()
-        for row in (span[0], span[-1]):
-            if row.erasure_id not in found:
-                found[row.erasure_id] = await read(row)
-        if days(span[0]) == days(span[-1]):
-            found |= {row.erasure_id: found[span[-1].erasure_id] for row in span[1:]}
-        elif (middle := len(span) // 2) < len(span) - 1:
-            spans += span[: middle + 1], span[middle:]
-    return found
+    """Return what `find` finds in the backup store for each of a table's erasures, by their ids."""
+    try:
+        found = await find(rows)
+    except (StoreError, Damaged) as error:
+        unread = [ErasureHolder(kind="backup store", name=f"cannot be read: {error}")]
+        return {row.erasure_id: unread for row in rows}
+    return {name: [ErasureHolder(**e._asdict()) for e in some] for name, some in found.items()}
 
 
 def silent_regions(table: TableDescription, row: ErasureRow, progress: ProgressRow) -> list[str]:

@@ -10,15 +10,15 @@ from dataclasses import replace
 import pytest
 
 from admin.control.backups import loads
-from admin.control.backups.erasures import clean_plans
+from admin.control.backups.erasures import clean_plans, records
 from admin.control.backups.loads import Loads
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
 from catalog.backups.rows import BackupRow, RestoreRow
-from catalog.erasures.rows import ErasureRow
+from catalog.erasures.rows import ErasureRow, with_identity
 from cli.backups.past import PastUnreadable
 from datamodel.items.erased_keys import erased_keys
-from runtime.archive import erasures
+from runtime.archive import erasure_records
 from runtime.cluster.catalog import insert, remove, update
 from storagenode.workers.archive import archiver
 from tests.local.backups.bucket_jobs import (
@@ -56,6 +56,7 @@ async def erase(db, name="items"):
     keys = erased_keys("S", os.urandom(16), [], [{"S": "t17#"}])
     at_us = int(db.now() * 1e6) + 1000
     row = ErasureRow(name, os.urandom(8).hex(), keys, at_us, ended_us=at_us)
+    row = with_identity(row, admin.catalog.view.tables[name])
     await admin.backups.erasures.publish(row)
     await admin.catalog.write([insert(row)])
     await db.advance(1)
@@ -101,6 +102,10 @@ async def pinned(db, name):
     admin = admin_of(db)
     (row,) = (each for each in admin.catalog.view.rows(BackupRow).values() if each.name == name)
     return await pinned_bodies(admin.backups.store_prefix.store, row.manifest)
+
+
+async def holders_of(db, row):
+    return (await admin_of(db).backups.holders.of([row]))[row.erasure_id]
 
 
 def pause(monkeypatch, owner, method):
@@ -317,7 +322,7 @@ async def test_a_restore_under_way_deletes_what_it_has_written(monkeypatch, meth
         released.set()
         assert await values(db, "copy") == KEPT
         (row,) = admin_of(db).catalog.view.rows(RestoreRow).values()
-        assert (row.status, row.item_count) == ("COMPLETED", 2)
+        assert (row.status, row.item_count, row.left_out) == ("COMPLETED", 2, 2)
 
 
 @pytest.mark.parametrize("has_new_bases", [False, True])
@@ -330,7 +335,7 @@ async def test_a_later_backup_pins_nothing_erased(monkeypatch, has_new_bases):
         await recoverable(db)
         await fill(db)
         await back_up(db)
-        row, admin = await erase(db), admin_of(db)
+        row = await erase(db)
         for _ in range(4):
             await db.advance(10)
         await db.put(ERASED[0], v={"S": "new"})
@@ -339,7 +344,7 @@ async def test_a_later_backup_pins_nothing_erased(monkeypatch, has_new_bases):
         assert PRIVATE.encode() not in (bodies := await pinned(db, "after"))
         assert b"kept" in bodies
         assert any("/copy-" in key for key in db.archive_store.content) != has_new_bases
-        holders = await admin.backups.holders.of(row)
+        holders = await holders_of(db, row)
         assert [(each.kind, each.name[:6]) for each in holders] == [
             ("archive", "items"),
             ("backup", "before"),
@@ -360,7 +365,7 @@ async def test_the_archive_holds_nothing_erased_after_its_last_day():
         row, admin = await erase(db), admin_of(db)
         for _ in range(4):
             await db.advance(10)
-        (holder,) = await admin.backups.holders.of(row)
+        (holder,) = await holders_of(db, row)
         store = admin.backups.store_prefix.store
         assert PRIVATE.encode() in await all_bodies(store)
         await db.advance(holder.last_ms / 1000 - db.now() + 60)
@@ -368,7 +373,7 @@ async def test_the_archive_holds_nothing_erased_after_its_last_day():
             await db.advance(3700)
         assert PRIVATE.encode() not in await all_bodies(store)
         assert b"kept" in await all_bodies(store)
-        assert await admin.backups.holders.of(row) == []
+        assert await holders_of(db, row) == []
 
 
 @on_loop
@@ -378,24 +383,24 @@ async def test_each_side_gets_back_a_record_that_it_has_lost():
         row, admin = await erase(db), admin_of(db)
         content, key = (
             db.archive_store.content,
-            erasures.erasure_key(admin.backups.store_prefix.folder, row),
+            erasure_records.erasure_key(admin.backups.store_prefix.folder, row),
         )
         for damaged in ({}, {key: b"damaged"}):
             del content[key]
             content.update(damaged)
             await db.advance(3700)
-            assert await erasures.read_erasure(admin.backups.store_prefix.store, key) == row
+            assert await erasure_records.read_erasure(admin.backups.store_prefix.store, key) == row
         await admin.catalog.write([remove(row)])
         await passes_until(db, lambda: list(admin.catalog.view.rows(ErasureRow).values()) == [row])
 
 
 @on_loop
-async def test_a_new_cluster_obeys_the_store_and_keeps_the_record(tmp_path):
+async def test_a_new_cluster_obeys_the_store_and_takes_over_no_record(tmp_path):
     async with operated(tmp_path) as old:
         await recoverable(old.database)
         await fill(old.database)
         await old.done("backup", "before")
-        row = await erase(old.database)
+        await erase(old.database)
     async with operated(tmp_path) as new:
         verified = await new.quorate(
             "backups", "verify", "before", "--from", old.store_prefix.partition("/")[2], "--json"
@@ -403,9 +408,7 @@ async def test_a_new_cluster_obeys_the_store_and_keeps_the_record(tmp_path):
         assert (verified.code, '"item_count": 2' in verified.out) == (0, True), verified
         await new.done("restore", "before")
         assert await values(new.database, "items") == KEPT
-        assert list(new.admin.catalog.view.rows(ErasureRow).values()) == [row]
-        copy = tmp_path / erasures.erasure_key(new.store_prefix, row)
-        await passes_until(new.database, copy.exists)
+        assert not new.admin.catalog.view.rows(ErasureRow)
 
 
 @pytest.mark.parametrize("fault", ["damaged", "newer"])
@@ -416,10 +419,11 @@ async def test_a_record_that_cannot_be_read_fails_a_restore(tmp_path, monkeypatc
         await fill(old.database)
         await old.done("backup", "before")
         with monkeypatch.context() as patch:
-            patch.setattr(erasures, "VERSION", 1 + (fault == "newer"))
+            patch.setattr(records, "VERSION", 2 + (fault == "newer"))
+            patch.setattr(erasure_records, "VERSION", records.VERSION)
             row = await erase(old.database)
     if fault == "damaged":
-        (tmp_path / erasures.erasure_key(old.store_prefix, row)).write_bytes(b"damaged")
+        (tmp_path / erasure_records.erasure_key(old.store_prefix, row)).write_bytes(b"damaged")
     async with operated(tmp_path) as new:
         ran = await new.quorate("restore", "before", "--accept-loss")
         assert ran.code == 1

@@ -10,7 +10,8 @@ from datamodel.items.erased_keys import erased_keys
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.archive_messages import Archived
-from runtime.archive.erasures import Erased, erasure_key, merged, read_erasures, write_erasure
+from runtime.archive.erasure_records import NAMED_VERSION, RecordReader, erasure_key, write_erasure
+from runtime.archive.erasures import Erased, merged
 from runtime.archive.formats import ArchivedItem, Damaged
 from runtime.archive.reading import Difference
 from runtime.objects.memory import MemoryStore
@@ -69,13 +70,13 @@ def test_the_store_gives_the_newest_copy_of_the_records_from_a_time_on():
     async def play():
         store, raised = MemoryStore(), replace(ROW, at_us=200)
         for row in (raised, ROW, replace(ROW, table_name="orders2")):
-            await write_erasure(store, "r/c", row)
-        found = [await read_erasures(store, "r/c", "orders", at) for at in (0, 200, 201)]
+            await write_erasure(store, "r/c", row, NAMED_VERSION)
+        found = [await RecordReader().named(store, "r/c", "orders", at) for at in (0, 200, 201)]
         assert found == [[raised], [raised], []]
         assert merged([raised, ROW, raised]) == (raised,)
         store.content[erasure_key("r/c", raised)] = store.content[erasure_key("r/c", ROW)]
         with pytest.raises(Damaged, match="another erasure"):
-            await read_erasures(store, "r/c", "orders", 0)
+            await RecordReader().named(store, "r/c", "orders", 0)
 
     asyncio.run(play())
 

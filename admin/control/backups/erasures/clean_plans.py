@@ -20,7 +20,7 @@ from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.rows import BackupRow, Moment
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KEYSPACE_SIZE
-from runtime.archive.erasures import Erased, has_changes_until, is_unsure
+from runtime.archive.erasures import Erased, first_change_us, is_unsure
 from runtime.archive.formats import (
     ArchivedItem,
     Base,
@@ -55,7 +55,7 @@ class CleanPlans:
             StoreError: The store fails.
         """
         moment = Moment(table.table_id, plan.at_us)
-        erased = await self._cuts.erased(moment, table.key_schema, table.name, from_us=0)
+        erased = await self._cuts.erased(moment, table, from_us=0)
         # A copy without the items that may be later writes would hide that loss from whoever restores it.
         erased = replace(
             erased, rows=tuple(row for row in erased.rows if not is_unsure(row, plan.at_us))
@@ -64,8 +64,9 @@ class CleanPlans:
             return plan
         store, erased_us, pieces = self._prefix.store, erased.last_us, []
         for piece in plan.pieces:
-            if plan.at_us <= erased_us or await has_changes_until(
-                store, piece, plan.at_us, erased_us
+            if (
+                plan.at_us <= erased_us
+                or await first_change_us(store, piece, plan.at_us) <= erased_us
             ):
                 # Two admins that copy at once write the same objects, or else to different folders.
                 source = msgspec.msgpack.encode((row.backup_id, piece, erased.count(plan.at_us)))

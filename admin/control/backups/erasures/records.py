@@ -8,16 +8,19 @@ from typing import Final
 from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from catalog.backups.rows import Moment
+from catalog.cluster_version import Version
 from catalog.erasures.rows import ErasureRow, combined, rows_prefix
-from runtime.archive.erasures import (
+from catalog.tables.lineage import Past
+from runtime.archive.erasure_records import (
+    NAMED_VERSION,
+    VERSION,
+    RecordReader,
     erasure_key,
-    newest_keys,
+    newest,
     read_erasure,
-    read_erasures,
     write_erasure,
 )
-from runtime.archive.formats import Damaged, erasures_prefix, store_prefix_in
+from runtime.archive.formats import Damaged, erasures_prefix
 from runtime.archive.identity import watch_identity
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 from runtime.objects.store import StoreError
@@ -41,23 +44,17 @@ class ErasureRecords(Reconciler):
         self._prefix = prefix
         self._read: dict[str, tuple[str, ErasureRow]] = {}  # by key: a copy's ETag and content
         self._learnt: set[str] = set()  # the keys of the copies that the catalog has been given
+        self._pasts = RecordReader()
         catalog.watch(ErasureRow, self.schedule.wake)
         watch_identity(catalog, self.schedule.wake)
 
     async def publish(self, row: ErasureRow) -> None:
         """Return once the store, if there is one, has a record. Raises `StoreError` and `Damaged`."""
         if self._prefix.given is not None:
-            await write_erasure(self._prefix.store, self._prefix.folder, row)
-
-    async def adopt(self, moment: Moment, table_name: str) -> None:
-        """Make the records of a table this cluster's own, if the moment is another cluster's.
-
-        Raises `StoreError`, `Damaged`, `CatalogUnavailable` and `WriteConflict`.
-        """
-        source = store_prefix_in(moment.backup or moment.folder)
-        if source and source != self._prefix.folder:
-            for row in await read_erasures(self._prefix.store, source, table_name, 0):
-                await self._learn(row)
+            # Another region's request can arrive while admins of 1.0.0rc2 still read this cluster's records.
+            is_new = row.uuids and self._catalog.view.is_at_least(Version.RC3)
+            version = VERSION if is_new else NAMED_VERSION
+            await write_erasure(self._prefix.store, self._prefix.folder, row, version)
 
     async def reconcile(self) -> None:
         """Compare the two sides."""
@@ -77,23 +74,29 @@ class ErasureRecords(Reconciler):
         rows = {
             erasure_key(prefix, row): row for row in self._catalog.view.rows(ErasureRow).values()
         }
-        etags = {each.key: each.etag async for each in store.objects(erasures_prefix(prefix))}
+        listed = [each async for each in store.objects(erasures_prefix(prefix))]
+        etags = {each.key: each.etag for each in listed}
+        stored: dict[Past, set[str]] = {past: set() for row in rows.values() for past in row.pasts}
+        for past, ids in stored.items():
+            with suppress(Damaged):
+                ids.update(each.erasure_id for each in await self._pasts.of_past(store, past))
         for key, row in rows.items():
             if key in etags and self._read.get(key) != (etags[key], row):
                 with suppress(Damaged):
                     self._read[key] = etags[key], await read_erasure(store, key)
-            if self._read.get(key) != (etags.get(key), row):
+            has_pasts = all(row.erasure_id in stored[past] for past in row.pasts)
+            if self._read.get(key) != (etags.get(key), row) or not has_pasts:
                 await self.publish(row)
         if etags.keys() - rows.keys():
-            newest = set(await newest_keys(store, erasures_prefix(prefix)))
+            last = {each.key for each in newest(listed)}
             # After a set-back, only an older copy may know when the erasure first ended.
             for key in sorted(etags.keys() - rows.keys(), reverse=True):
-                if key not in newest and key in self._learnt:
+                if key not in last and key in self._learnt:
                     continue
                 try:
                     await self._learn(await read_erasure(store, key))
                 except Damaged:
-                    if key in newest:
+                    if key in last:
                         raise
                 self._learnt.add(key)
 

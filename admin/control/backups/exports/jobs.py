@@ -120,7 +120,7 @@ class ExportJobs:
     async def _erased(self, row: ExportRow) -> Erased:
         first = row.moment if row.period is None else row.period.since
         with own_store():
-            return await self._cuts.erased(first, row.schema, row.table_name)
+            return await self._cuts.erased(first, await self._cuts.source(first, row.table_name))
 
     async def _begin_copy(self, job: JobRow, row: ExportRow) -> JobRow:
         args = {**job.args, _ERASURES: len((await self._erased(row)).rows)}

@@ -21,7 +21,7 @@ from admin.control.backups.past.moments import Behind, Moments, NoSuchMoment, wi
 from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import Moment, Window
 from catalog.cluster_backups.wording import time_text
-from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.erasures.rows import ErasureRow, ProgressRow, is_of
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import AccessDeniedError, ValidationError
 from datamodel.expressions.digests import digest_of_item
@@ -132,7 +132,7 @@ class PastReads:
         async with _serving(self._streams, context):
             table, _ = await self._open(request.table_name, request.table_id, ())
             moment = await self._moment(table, request.at_ms)
-            erased = await self._cuts.erased(moment, table.key_schema, table.name)
+            erased = await self._cuts.erased(moment, table)
             async with aclosing(self._cuts.items(moment, erased, request.after)) as batches:
                 async for batch in batches:
                     for page in _pages(batch, lambda item: len(item.body)):
@@ -247,9 +247,9 @@ class PastReads:
         unfinished = tuple(
             row
             for name, row in view.rows(ErasureRow).items()
-            if row.table_name == table.name and name not in settled
+            if name not in settled and is_of(row, table)
         )
-        erased = await self._cuts.erased(moment, table.key_schema, table.name, from_us=from_us)
+        erased = await self._cuts.erased(moment, table, from_us=from_us)
         return Erased(erased.rows, table.key_schema, unfinished) if unfinished else erased
 
     # --- what every call checks ---

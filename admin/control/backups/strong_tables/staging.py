@@ -18,6 +18,7 @@ from catalog.backups.rows import RestoreRow
 from catalog.job_kinds import DELETE_TABLE
 from catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
 from catalog.strong_tables.archives import staging_prefix, staging_table
+from catalog.tables.lineage import Ancestor
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import encode_key, table_range
 from runtime.archive.formats import ArchivedItem
@@ -97,6 +98,11 @@ class Staging(Reconciler):
                 raise Lost(f"The stretch cluster has lost the staging table {name}")
             return restore
         raise Waits("the stretch cluster restores the items")
+
+    def ancestors(self, table: TableRow) -> tuple[Ancestor, ...]:
+        """Return the ancestors that the stretch cluster has given to a new table's filled staging table."""
+        staged = self._stretch.catalog.view.tables.get(self._prefix + table.uuid)
+        return table.lineage.ancestors if staged is None else staged.lineage.ancestors
 
     async def _begin(self, row: RestoreRow, table: TableRow) -> None:
         catalog = self._stretch.catalog

@@ -230,10 +230,10 @@ def test_a_report_reads_the_table_once_and_the_store_only_where_holders_differ(
     served.dynamodb.put_item(TableName=table, Item={"pk": {"S": TENANTS[3]}, "sk": {"S": "1"}})
     holders = served.server.admin.backups.holders
     find = holders.of
-    monkeypatch.setattr(holders, "of", lambda row: looks.append(row) or find(row))
+    monkeypatch.setattr(holders, "of", lambda rows: looks.append(rows) or find(rows))
     items_read.clear()
     erasures = erased(served, table, "--report")
-    assert (sum(items_read), len(looks) < 12) == (8 // 2 * 7 + 1, True)
+    assert (sum(items_read), len(looks)) == (8 // 2 * 7 + 1, 1)
     assert [each["written_later"] for each in erasures] == [n == 3 for n in range(32)]
     for each in erasures:
         (alone,) = erased(served, table, "--report", each["id"])
