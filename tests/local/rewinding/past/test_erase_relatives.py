@@ -4,6 +4,7 @@ import json
 import uuid
 
 from tests.conformance.tables import create_request
+from tests.local.permissions.harness import ACCOUNT, allow
 from tests.local.rewinding.past.test_erase import filled, keys_in
 from tests.support.keyed_tables import back_up, settled
 from tests.support.waiting import wait_until
@@ -87,3 +88,47 @@ def test_a_name_means_the_live_table_and_a_table_id_the_deleted_one(served):
     assert "has no erasure" in served.quorate("erase", table, "--report").err
     assert ended(served, id_of(served, table), *FIRST) == (0, [])
     assert keys_in(served, table) == []
+
+
+def test_live_relatives_are_named_until_they_have_the_same_erasure(served):
+    original = filled(served, "S", KEYS)
+    backup = back_up(served.dynamodb, original)
+    copy = restored(served, backup)
+    ran = served.quorate("erase", copy, *FIRST, f"--ancestor={id_of(served, original)}")
+    assert (ran.code, "still exists" in ran.err) == (1, True), ran
+    assert ended(served, copy, *FIRST, "--dry-run") == (3, [("ancestor", original)])
+    assert ended(served, original, *FIRST) == (4, [("descendant", copy)])
+    assert f"Erase from {copy} too" in served.quorate("erase", original, "--report").out
+    assert keys_in(served, copy) == KEYS
+
+    restored(served, backup)
+    assert ended(served, copy, "--partition-key=t-1#a", "--max-items=1")[0] == 4
+    assert ended(served, original, "--report") == (4, [("descendant", copy)])
+    assert ended(served, copy, *FIRST) == (0, [])
+    assert ended(served, original, "--report") == (0, [])
+
+
+def test_a_named_ancestor_loses_the_items_up_to_the_fork_if_the_caller_may_delete_there(served):
+    original = f"t-{uuid.uuid4().hex[:8]}"
+    served.dynamodb.create_table(**create_request(original, "S"))
+    settled(served.dynamodb, original)
+    for key in KEYS:
+        served.dynamodb.put_item(TableName=original, Item={"pk": {"S": key}})
+    backup = back_up(served.dynamodb, original)
+    successor, later = restored(served, backup), back_up(served.dynamodb, original)
+    ancestor = f"--ancestor={delete(served, original)}"
+    assert ended(served, successor, *FIRST) == (4, [("ancestor", original)])
+
+    key = served.user(
+        allow(["quorate:Erase", "quorate:DescribeErasures"]),
+        allow(["dynamodb:*"], f"arn:aws:dynamodb:us-east-1:{ACCOUNT}:table/{successor}"),
+    )
+    ran = served.quorate("erase", successor, *FIRST, ancestor, key=key)
+    assert (ran.code, "dynamodb:DeleteItem" in ran.err) == (1, True), ran
+    assert "not one of its" in served.quorate("erase", successor, *FIRST, "--ancestor=x").err
+    assert ended(served, successor, *FIRST, ancestor, "--dry-run")[0] == 3
+
+    assert ended(served, successor, *FIRST, ancestor) == (4, [("ancestor", original)])
+    assert keys_in(served, restored(served, backup)) == KEYS[2:]
+    served.dynamodb.delete_backup(BackupArn=later)
+    assert ended(served, successor, "--report") == (0, [])
