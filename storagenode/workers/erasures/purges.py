@@ -7,17 +7,51 @@ admin has heard from all does it again.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from itertools import groupby
 from typing import Final
 
-from storagenode.engines.engine import Engine, data_range, feed_range
+from storagenode.engines.engine import (
+    EXPIRY,
+    GENERATIONS_MAX,
+    INSTALLING,
+    TOMBSTONES,
+    Engine,
+    Range,
+    data_range,
+    expiry_range,
+    feed_range,
+    tombstone_range,
+)
 from storagenode.node import Node
-from storagenode.workers.conversions.erasure import SHARED_RANGES, keys_of
+from storagenode.snapshots.snapshots import END, without
+from storagenode.workers.conversions.erasure import keys_of
 
 log = logging.getLogger(__name__)
 
 PAUSE_S: Final = 1.0
 """Seconds between the checkpoints that are taken until the logs can be cut."""
+SPARED_BYTES_MIN: Final = 8 << 20
+"""Fewer bytes of other tables are purged with what lies around them, since they share a file of LevelDB with it."""
 _FILES: Final = "is rewriting its files"
+
+
+def ranges_to_purge(engine: Engine, table_ids: list[int], other_groups: list[int]) -> list[Range]:
+    """Return the ranges that may have had anything of some tables, given in order. It can block.
+
+    Feeds and expiries lie under their groups, and this disk may have had groups of the tables that it no longer
+    knows. So only those of `other_groups` are spared. Items come first: their purge retires blob files, whose
+    records lie in the last range.
+    """
+    tables = [keys_of(each) for each in table_ids]
+    spared = without([(TOMBSTONES, INSTALLING)], (tombstone_range(*each) for each in tables))
+    for _, run in groupby(enumerate(sorted(other_groups)), lambda pair: pair[1] - pair[0]):
+        groups = [group for _, group in run]  # their numbers follow each other
+        spared += [
+            (expiry_range(groups[0], 0, 0)[0], expiry_range(groups[-1], 0, GENERATIONS_MAX)[1]),
+            (feed_range(groups[0])[0], feed_range(groups[-1])[1]),
+        ]
+    large = (each for each in spared if engine.approximate_size_bytes(*each) >= SPARED_BYTES_MIN)
+    return [*(data_range(*each) for each in tables), *without([(EXPIRY, END)], large)]
 
 
 class Purges:
@@ -66,12 +100,10 @@ class Purges:
         await self._drop_entries(table_ids)
         self._step = _FILES
         await self._renew_logs()
-        engine, replicas = self._engine, list(self._node.replicas.values())
-        # Items come first: their purge retires blob files, whose records lie in the last range.
-        for each in (*(data_range(*keys_of(table)) for table in table_ids), *SHARED_RANGES):
+        engine, replicas = self._engine, self._node.replicas.values()
+        others = [each.group_id for each in replicas if each.table_id not in table_ids]
+        for each in await asyncio.to_thread(ranges_to_purge, engine, table_ids, others):
             await engine.purge(*each, keys=True)
-        for group in [each.group_id for each in replicas if each.table_id in table_ids]:
-            await engine.purge(*feed_range(group))
         await asyncio.to_thread(engine.make_durable)
 
     async def _drop_entries(self, table_ids: list[int]) -> None:
