@@ -30,6 +30,7 @@ _SUMMARIES = {
     "backups": "archives, backups, restores, exports and imports",
     "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
     "removal": "what removing much data does to another table",
+    "erasure": "what an erasure costs as its table, a neighbour or the number of erasures grows",
     "dead_records": "a Query with Limit 1 after many deletions or updates, as a ratio to its first cost",
     "watching": "what metrics, Contributor Insights and traces cost",
     "overload": "what a cluster serves past its capacity, and how soon it is well again",
@@ -124,6 +125,7 @@ SUITES = {
         Part(
             "removal", "REMOVAL_ARGS", small="--items 2000 --quick", normal="--items 50000 --quick"
         ),
+        Part("erasure", "ERASURE_ARGS", small="--items 200 --erasures 20 --rounds 1"),
         Part("dead_records", "DEAD_RECORDS_ARGS", small="--changes 1000", normal="--changes 20000"),
         Part(
             "overload",
