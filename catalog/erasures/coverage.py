@@ -4,10 +4,10 @@ No item is read. A relative counts as having the items until an erasure of the s
 them from it, or from what it was restored from. Only records with one salt can be compared.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping
 from math import inf
 
-from catalog.erasures.relatives import KnownTable, Relative, relatives
+from catalog.erasures.relatives import Relative
 from catalog.erasures.rows import ErasureRow, is_of
 from catalog.tables.lineage import Ancestor
 from catalog.tables.table_descriptions import TableDescription
@@ -18,18 +18,16 @@ class Coverage:
 
     def __init__(
         self,
-        known: Sequence[KnownTable],
         table: TableDescription,
+        family: Iterable[Relative],
         records: Iterable[ErasureRow],
-        store_prefix: str,
+        last_states_us: Mapping[str, float],
     ) -> None:
-        """Create it from all records. `store_prefix` is this cluster's folder in the backup store."""
-        # Nothing is left of an ancestor in this cluster that has no row and no backup.
-        self._relatives = [
-            each
-            for each in relatives(known, table)
-            if each.known or (each.ancestor and each.ancestor.store_prefix != store_prefix)
-        ]
+        """Create it from the table's relatives and all records.
+
+        `last_states_us` has, by TableId, the last time to which each ancestor in another cluster can be restored.
+        """
+        self._relatives = [each for each in family if each.known or last_states_us.get(each.uuid)]
         # For each relative, by salt and digest: erasures that were asked for up to then find nothing in it.
         self._free_us = [dict[tuple[bytes, tuple[int, bytes]], float]() for _ in self._relatives]
         for row in records if self._relatives else ():
@@ -37,7 +35,8 @@ class Coverage:
             if not (is_own or (row.ended_us and self._is_after_fork(row))):
                 continue
             for relative, free_us in zip(self._relatives, self._free_us, strict=True):
-                for digest in row.keys.digests if _frees(row, relative) else ():
+                frees = _frees(row, relative, last_states_us.get(relative.uuid, inf))
+                for digest in row.keys.digests if frees else ():
                     name = row.keys.salt, digest
                     free_us[name] = max(free_us.get(name, 0), row.asked_us if is_own else inf)
 
@@ -58,23 +57,22 @@ class Coverage:
         ]
 
 
-def _frees(row: ErasureRow, relative: Relative) -> bool:
-    """Whether a record takes its items from all that this cluster knows of a relative."""
+def _frees(row: ErasureRow, relative: Relative, last_us: float) -> bool:
+    """Whether a record takes its items from all states of a relative. `last_us` is for one in another cluster."""
     known, ancestor = relative.known, relative.ancestor
-    if ancestor is not None and _filters(row, ancestor):
-        backups = () if known is None else known.backups
-        has_later = any(not 0 < each.at_us <= ancestor.forked_us for each in backups)
-        if known is None or (known.is_deleted and not has_later):
-            return True
+    if known is not None and known.is_deleted:
+        last_us = max(each.at_us or inf for each in known.backups)
+    if ancestor is not None and last_us <= ancestor.forked_us and filters(row, ancestor):
+        return True
     return known is not None and (
         is_of(row, known.table)
         or any(
-            row.asked_us < each.restored_us and (each.uuids & {*row.uuids} or _filters(row, each))
+            row.asked_us < each.restored_us and (each.uuids & {*row.uuids} or filters(row, each))
             for each in known.table.lineage.ancestors
         )
     )
 
 
-def _filters(row: ErasureRow, ancestor: Ancestor) -> bool:
+def filters(row: ErasureRow, ancestor: Ancestor) -> bool:
     """Whether a record lists an ancestor's past up to this fork."""
     return any(e.uuid == ancestor.uuid and e.until_us >= ancestor.forked_us for e in row.pasts)

@@ -20,7 +20,8 @@ def add_erase(commands: Commands) -> None:
         help="delete a customer's items for good, also from restores and rewinds",
         description="Count the items with some partition keys. Then delete them in every region, and keep them "
         "out of whatever reads the past. List each place that still holds them. Exit code 0: the table is proven "
-        "free of them everywhere. 4: it is free here, and the rest goes on.",
+        "free of them everywhere, and no related table can bring them back. 4: it is free here, and the report "
+        "names the rest.",
     )
     parser.add_argument(
         "table", metavar="TABLE", help="the name or TableId of a table, or of a deleted one"

@@ -185,7 +185,11 @@ def _relative_line(relative: admin_pb2.ErasureRelative) -> str:
         what, step = f"the replica in {relative.place}", "Erase there"
     elif relative.place:
         what = f"the ancestor {relative.name} in the cluster {relative.place}"
-        step = f"Erase with --ancestor {table_id}, and in that cluster if it still runs"
+        step = f"Erase with --ancestor {table_id}"
+        if relative.is_covered_to_fork:
+            step = (
+                "It has later backups than the restored one: erase in that cluster, or delete them"
+            )
     else:
         what = f"the {'deleted ' * relative.is_deleted}{relative.kind} {relative.name}"
         step = f"Erase from {table_id if relative.is_deleted else relative.name} too"

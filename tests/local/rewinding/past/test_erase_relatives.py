@@ -132,3 +132,14 @@ def test_a_named_ancestor_loses_the_items_up_to_the_fork_if_the_caller_may_delet
     assert keys_in(served, restored(served, backup)) == KEYS[2:]
     served.dynamodb.delete_backup(BackupArn=later)
     assert ended(served, successor, "--report") == (0, [])
+
+
+def test_an_erasure_from_before_a_key_was_used_again_covers_no_relative(served):
+    original = filled(served, "S", KEYS)
+    assert ended(served, original, *FIRST) == (0, [])
+    served.dynamodb.put_item(TableName=original, Item={"pk": {"S": KEYS[0]}})
+    backup = back_up(served.dynamodb, original)
+    one, other = restored(served, backup), restored(served, backup)
+    assert ended(served, one, *FIRST) == (4, [("ancestor", original), ("relative", other)])
+    assert ended(served, original, *FIRST) == (4, [("descendant", other)])
+    assert ended(served, one, "--report") == (4, [("relative", other)])
