@@ -377,6 +377,31 @@ async def test_the_archive_holds_nothing_erased_after_its_last_day():
 
 
 @on_loop
+async def test_a_new_record_is_copied_without_a_comparison_of_all_earlier_ones(monkeypatch):
+    async with started() as db:
+        await recoverable(db)
+        row, admin = await erase(db), admin_of(db)
+        copier, folder = admin.backups.erasures, admin.backups.store_prefix.folder
+        rows = [replace(row, erasure_id=f"{number:016}") for number in range(32)]
+
+        async def add(*some):
+            await admin.catalog.write([insert(each) for each in some])
+            keys = {erasure_records.erasure_key(folder, each) for each in some}
+            async with asyncio.timeout(30):
+                while not keys <= db.archive_store.content.keys():  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+
+        await add(*rows[:15])
+        await add(*rows[15:29])
+        await db.advance(3700)
+        compared, real = [], copier._compare
+        monkeypatch.setattr(copier, "_compare", lambda: compared.append(True) or real())
+        for each, comparisons in zip(rows[29:], (0, 0, 1), strict=True):
+            await add(each)
+            assert len(compared) == comparisons
+
+
+@on_loop
 async def test_each_side_gets_back_a_record_that_it_has_lost():
     async with started() as db:
         await recoverable(db)

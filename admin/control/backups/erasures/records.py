@@ -9,7 +9,7 @@ from admin.control.backups.store_prefix import StorePrefix
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.cluster_version import Version
-from catalog.erasures.rows import ErasureRow, combined, rows_prefix
+from catalog.erasures.rows import ErasureRow, combined, row_name, rows_prefix
 from catalog.tables.lineage import Past
 from runtime.archive.erasure_records import (
     NAMED_VERSION,
@@ -31,6 +31,8 @@ INTERVAL_S: Final = 3600.0
 """Seconds between runs that no change has caused. They only find copies that somebody has removed or damaged."""
 RETRY_S: Final = (1.0, 5.0, 30.0)
 WRITE_ATTEMPTS: Final = 5
+COMPARED_PER_CHANGE: Final = 10
+"""Each changed record pays for comparing this many. Until all are paid for, a run copies only the changed ones."""
 
 
 class ErasureRecords(Reconciler):
@@ -45,8 +47,24 @@ class ErasureRecords(Reconciler):
         self._read: dict[str, tuple[str, ErasureRow]] = {}  # by key: a copy's ETag and content
         self._learnt: set[str] = set()  # the keys of the copies that the catalog has been given
         self._pasts = RecordReader()
-        catalog.watch(ErasureRow, self.schedule.wake)
-        watch_identity(catalog, self.schedule.wake)
+        self._changed: set[str] = set()
+        self._unpaid = 0  # what is left of the records that the last comparison had
+
+        def handle_row(_old: ErasureRow | None, new: ErasureRow | None) -> None:
+            self._changed.update(() if new is None else [row_name(new)])
+            self._unpaid -= COMPARED_PER_CHANGE
+            self.schedule.wake()
+
+        def handle_identity(*_: object) -> None:
+            self.forget()
+            self.schedule.wake()
+
+        catalog.watch(ErasureRow, handle_row)
+        watch_identity(catalog, handle_identity)
+
+    def forget(self) -> None:
+        """Have the next run compare all records."""
+        self._changed, self._unpaid = set(), 0
 
     async def publish(self, row: ErasureRow) -> None:
         """Return once the store, if there is one, has a record. Raises `StoreError` and `Damaged`."""
@@ -57,15 +75,22 @@ class ErasureRecords(Reconciler):
             await write_erasure(self._prefix.store, self._prefix.folder, row, version)
 
     async def reconcile(self) -> None:
-        """Compare the two sides."""
+        """Compare the two sides, or only copy what has changed: an erasure must not cost by the earlier ones."""
         if self._prefix.given is None:
             return
         if self._prefix.why_not:
             self.schedule.run_again()
             return
+        rows, changed, self._changed = self._catalog.view.rows(ErasureRow), self._changed, set()
         try:
-            await self._compare()
+            if changed and self._unpaid > 0:
+                for name in sorted(changed & rows.keys()):
+                    await self.publish(rows[name])
+            else:
+                self._unpaid = len(rows)
+                await self._compare()
         except (StoreError, Damaged) as error:
+            self.forget()
             self.schedule.run_again()
             log.warning("the records of erasures are not copied", extra={"reason": str(error)})
 
