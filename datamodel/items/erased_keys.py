@@ -64,18 +64,6 @@ class ErasedKeys:
             _digest(self.salt, schema.secret)
         )
 
-    def matches(self, value: AttributeValue) -> bool:
-        """Whether a normal value of a partition key is one of the keys, or begins with one of the prefixes."""
-        if self.key_type not in value:
-            return False
-        raw, last, found = key_bytes(value), -1, b""
-        for length, digest in self.digests:
-            if length != last:
-                last, found = length, _digest(self.salt, raw[: length or None])
-            if found == digest:
-                return True
-        return False
-
 
 @dataclass(frozen=True, slots=True)
 class ErasureRule:

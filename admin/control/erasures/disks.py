@@ -46,6 +46,10 @@ class Retentions(NamedTuple):
     stream_s: float
     tombstones_s: float
 
+    def lingers_s(self, *, has_stream: bool, is_global: bool) -> float:
+        """Return for how long a table keeps something of a deleted item."""
+        return max(self.stream_s * has_stream, self.tombstones_s * is_global)
+
 
 def owing_purge(state: ProgressRow, from_us: int) -> ProgressRow:
     """Return an erasure's progress after deletions. If a rewrite is owed from an earlier time, that stays."""
@@ -53,10 +57,18 @@ def owing_purge(state: ProgressRow, from_us: int) -> ProgressRow:
     return replace(state, is_purged=False, purge_us=min(earlier_us or from_us, from_us))
 
 
-def rewrite_due_us(state: ProgressRow) -> int:
+def _due_us(state: ProgressRow) -> int:
     """Return when an erasure makes the disks begin their next rewrite; 0 if it does not."""
     is_urgent = state.rewrites_now and not state.is_purged
     return state.purge_us and state.purge_us + (0 if is_urgent else DELAY_US)
+
+
+def last_rewrite_us(state: ProgressRow, lingers_s: float, now_us: int) -> int:
+    """Return by when an erasure's last rewrite should end; 0 if one is overdue, as while a node is down."""
+    if (ends_us := _due_us(state) + LATE_US) <= now_us:
+        return 0
+    is_last = state.is_purged or not lingers_s
+    return ends_us if is_last else ends_us + int(lingers_s * 1_000_000) + DELAY_US + 2 * LATE_US
 
 
 @dataclass(slots=True)
@@ -142,7 +154,7 @@ class Rewriter(Reconciler):
             if new is not None and new.purge_us:
                 was_idle = not self._owing
                 self._owing.add(row_name(new))
-                if was_idle or rewrite_due_us(new) < (wall_clock() + INTERVAL_S) * 1_000_000:
+                if was_idle or _due_us(new) < (wall_clock() + INTERVAL_S) * 1_000_000:
                     self.schedule.wake()
 
         self._catalog.watch(ProgressRow, handle_progress)
@@ -172,7 +184,7 @@ class Rewriter(Reconciler):
             if (state.is_swept or state.is_settled) and state.table_id not in self._purges:
                 by_table[state.table_id].append(state)
         for table_id, owed in by_table.items():
-            if (due_us := min(map(rewrite_due_us, owed))) > now_us:
+            if (due_us := min(map(_due_us, owed))) > now_us:
                 self.schedule.run_at(due_us / 1_000_000)
                 continue
             serves = {row_name(e) for e in owed if not e.is_purged or e.purge_us <= now_us}
@@ -222,8 +234,7 @@ class Rewriter(Reconciler):
                 pages = await self._sweeps.await_feeds(table, purge.positions, trimmed, reason)
                 has_stream |= any(page.trimmed is None for page in pages)
             is_global = table is not None and table.replication is not None
-            stream_s, tombstones_s = self._retentions
-            purge.lingers_s = max(stream_s * has_stream, tombstones_s * is_global)
+            purge.lingers_s = self._retentions.lingers_s(has_stream=has_stream, is_global=is_global)
         table_ids = {table_id, table_id if table is None else table.table_id}
         await purge.finish(self._context.nodes, view, table_ids)
         return purge.lingers_s

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from admin.control.backups.erasures.holders import Holder
-from admin.control.erasures.disks import LATE_US, Retentions, rewrite_due_us
+from admin.control.erasures.disks import Retentions, last_rewrite_us
 from catalog.erasures.rows import ErasureRow, ProgressRow
 from catalog.erasures.sharing import other_regions, region_states, unconfirmed_regions
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
@@ -50,9 +50,10 @@ class LiveHolders:
             name = "old files of storage nodes"
             if progress.is_purged:
                 name += ", for what streams and tombstones hold"
-            # A rewrite that is overdue may be waiting for a node, and nobody knows for how long.
-            last_ms = (rewrite_due_us(progress) + LATE_US) // 1000
-            last_ms = last_ms if last_ms > now_ms else 0
+            has_stream = any(each.kind == "stream" for each in found)
+            is_global = table is not None and table.replication is not None
+            lingers_s = self._retentions.lingers_s(has_stream=has_stream, is_global=is_global)
+            last_ms = last_rewrite_us(progress, lingers_s, now_ms * 1000) // 1000
             found.append(ErasureHolder(kind="disks", name=name, last_ms=last_ms))
         return [each for each in found if not 0 < each.last_ms < now_ms]
 

@@ -262,7 +262,8 @@ def test_a_hundred_erasures_in_an_hour_rewrite_twice_and_cost_later_runs_nothing
         scene.a.admins[0].restart()
         pass_hours(scene, 21.9)
         (last_ms,) = disks_in(scene, last)
-        assert (not purges, last_ms > scene.a.admins[0].wall_s() * 1000) == (True, True)
+        hours_left = (last_ms / 1000 - scene.a.admins[0].wall_s()) / HOUR_S
+        assert (not purges, 48 < hours_left < 52) == (True, True), hours_left
         pass_hours(scene, 0.2)
         await_all(scene, "is_purged")
         assert list(purges.values()) == [1] * len(scene.a.nodes)

@@ -90,6 +90,20 @@ def test_the_report_names_holders_and_deletes_nothing_new(served):
     assert [each["written_later"] for each in erased(served, table, "--report")] == [0, 0]
 
 
+def test_the_disks_are_a_holder_until_a_repetition_has_them_rewritten_now(served):
+    table = filled(served, "S", ["a", "b", "kept"])
+
+    def disks(erasure):
+        days = [each["last_day"] for each in erasure["holders"] if each["kind"] == "disks"]
+        return erasure["are_disks_rewritten"], [day is not None for day in days]
+
+    for key in "ab":
+        (erasure,) = erased(served, table, f"--partition-key={key}", "--max-items=1")
+        assert disks(erasure) == (False, [True])
+    erased(served, table, "--partition-key=a", "--max-items=0", "--rewrite-now")
+    assert [*map(disks, erased(served, table, "--report"))] == [(True, [])] * 3
+
+
 def test_it_needs_the_right_to_delete_from_that_table_and_the_trail_lacks_the_key(served):
     own, other = (filled(served, "S", ["kept"]) for _ in range(2))
     arn = f"arn:aws:dynamodb:us-east-1:{ACCOUNT}:table/{own}"
