@@ -16,5 +16,6 @@ transforms.py        the Python function of `--transform`
 exports.py           exports in a folder or a bucket
 spool.py             an encrypted temporary file
 moves.py             the guard for tables that are being moved
+staging.py           the mark of a staging table, and the guards that read it
 replicator_state.py  what a replicator stores at its target
 """

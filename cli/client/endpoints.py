@@ -34,6 +34,8 @@ FIRST_RETRY_TIMEOUT_S: Final = 3.0
 """The retry timeout for an endpoint that has never answered: its address is probably wrong."""
 _EXPIRED: Final = ("ExpiredTokenException", "ExpiredToken")
 _UNKNOWN_KEY: Final = "UnrecognizedClientException"
+_DENIALS: Final = (301, 302, 303, 307, 308, 401, 403, 407)
+"""The statuses with which a proxy refuses a caller, or sends it to a page for signing in."""
 _TOO_MANY_AT_ONCE: Final = re.compile(
     r"simultaneous|concurrent|too many operations|\brate\b", re.IGNORECASE
 )
@@ -362,6 +364,10 @@ class Endpoint:
 
         Raises `CommandFailed` or `Stopped` while nothing answers.
         """
+        return self.hello_unless_denied() or {}
+
+    def hello_unless_denied(self) -> dict[str, Any] | None:
+        """Return the same, but None if the question is denied, as by a proxy. An emulator only lacks it."""
         if self.is_aws or self._transport is not None:
             return {}
         url, pauses = f"{self.url.rstrip('/')}/console/api/Hello", self.pauses()
@@ -377,6 +383,8 @@ class Endpoint:
                 if status == 500 or not _passes(status):  # emulators fail at what they lack
                     break
                 pauses.wait(f"{self.url} refuses Hello: HTTP {status}")
+        if status in _DENIALS:
+            return None
         with suppress(UnicodeError, msgspec.MsgspecError):
             hello = msgspec.json.decode(data, type=dict[str, Any])
             if status == 200 and "region" in hello:

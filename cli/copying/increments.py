@@ -12,6 +12,7 @@ from cli.client import exports
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write, refuse_written_side
+from cli.client.staging import refuse_masked
 from cli.client.tables import describe
 from cli.client.writing import Writer
 from cli.copying.applied import FORGET, Applied, AppliedExports
@@ -107,6 +108,7 @@ class Increments:
                 partial(exports.data_files, store.objects, each.export_id, each.summary)
             )
             changes[each] = partial(self._changes, each, files, keys_of(table))
+        refuse_masked(self._target, table)
         refuse_written_side(self._target, table, pending[0].summary.table_arn)
         if not self._wishes.dry_run:
             confirm_write(self._target, table, err, is_meant=self._wishes.write_to_follower)

@@ -150,13 +150,25 @@ def _add_reshaping(parser: argparse.ArgumentParser) -> None:
     add_consent(
         group,
         "--replace",
-        "write into a table that is there, and delete all its other items; its indexes may be built again",
+        "refresh an empty table or an earlier copy of this source, and delete all its other items; its indexes may"
+        " be built again",
+    )
+    add_consent(
+        group,
+        "--overwrite",
+        "let --replace or --transform write into the table with this TableId, although it has items and is not"
+        " marked as a copy of this source; can be repeated",
+        action="append",
+        default=[],
+        metavar="TABLE_ID",
     )
 
 
 def _check_reshaping(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
     if flags.filter_expression is None and (flags.names or flags.values):
         parser.error("the names and values of an expression need --filter-expression")
+    if flags.overwrite and not (flags.replace or flags.transform):
+        parser.error("--overwrite needs --replace or --transform")
     if flags.replace and flags.no_count:
         parser.error("--replace finds the other items by the comparison: leave out --no-count")
     for flag in ("--transform", "--filter-expression", "--replace"):

@@ -11,6 +11,7 @@ from functools import cached_property, partial
 from typing import Any, Final, NamedTuple
 
 from cli.base.failures import CommandFailed
+from cli.client import staging
 from cli.client.definitions import Members, creation, index_names, stream_of
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.tables import (
@@ -70,12 +71,21 @@ class _Side:
         self.endpoint = endpoint
 
     @cached_property
+    def _answer(self) -> Members | None:
+        return self.endpoint.hello_unless_denied()
+
+    @property
     def _hello(self) -> Members:
-        return self.endpoint.hello()
+        return self._answer or {}
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether it denies the question of what it is. Only a source then counts as protected."""
+        return self._answer is None
 
     @property
     def is_emulator(self) -> bool:
-        return not (self.endpoint.is_aws or self._hello)
+        return not (self.endpoint.is_aws or self._hello or self.is_unknown)
 
     @property
     def authenticates(self) -> bool:
@@ -101,11 +111,12 @@ class _Side:
 
     def tags(self, table: Members) -> dict[str, str]:
         try:
-            return tags_of(self.endpoint, table)
+            tags = tags_of(self.endpoint, table)
         except Refused as refusal:
             if refusal.code in UNKNOWN_OPERATION:
                 return {}
             raise
+        return {key: value for key, value in tags.items() if key != staging.TAG}
 
     def policy(self, arn: str) -> str:
         return str(self.ask("GetResourcePolicy", {"ResourceArn": arn}).get("Policy") or "")
@@ -249,14 +260,27 @@ class Protections:
     def _is_in_use(self, there: Members | None) -> bool:
         return bool(self._moves_items and there and has_items(self._target.endpoint, self._new))
 
+    def _with_doubts(self, reason: str) -> str:
+        """Return the reason for a gap, which may only be that a side does not say what it is."""
+        denies = "denies POST /console/api/Hello"
+        if self._target.is_unknown:
+            return f"the target {denies}, so it counts as unprotected"
+        if self._source.is_unknown:
+            return f"the source {denies}, so it counts as protected, and {reason}"
+        return reason
+
     def _authentication(self, _table: Members, _there: Members | None) -> Iterable[Gap]:
-        if self._moves_items and self._source.authenticates and not self._target.authenticates:
-            reason = "the target serves any caller: a Quorate needs --auth enforce"
+        may_have = self._source.authenticates or self._source.is_unknown
+        if self._moves_items and may_have and not self._target.authenticates:
+            reason = self._with_doubts(
+                "the target serves any caller: a Quorate needs --auth enforce"
+            )
             yield Gap(Setting.AUTHENTICATION, "the check of signatures and policies", reason)
 
     def _encryption(self, table: Members, there: Members | None) -> Iterable[Gap]:
-        if self._moves_items and self._source.encrypts and self._target.stores_plainly:
-            reason = (
+        may_have = self._source.encrypts or self._source.is_unknown
+        if self._moves_items and may_have and self._target.stores_plainly:
+            reason = self._with_doubts(
                 "the target does not say that it encrypts: a Quorate needs `quorate encryption on`"
             )
             yield Gap(Setting.ENCRYPTION, "encryption at rest", reason)

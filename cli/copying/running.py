@@ -96,6 +96,10 @@ class _Command:
         for one, other in permutations(copies, 2):
             one.check_apart(other)
         self.outcomes = [each.outcome for each in copies]
+        if losses := [loss for each in copies if (loss := each.unconsented_loss(err))]:
+            for loss in losses:
+                self.fail(loss)
+            return 1
         codes = [each.run(out, err) for each in copies]
         return 1 if 1 in codes else max(codes)
 

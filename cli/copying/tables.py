@@ -15,6 +15,7 @@ from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Page, Scan, segments_for
+from cli.client.staging import Mark, id_of, read_mark, refuse_masked, refuse_original, write_mark
 from cli.client.tables import await_table, check_same_table, describe, described, has_items
 from cli.client.transforms import Transform
 from cli.client.writing import Writer, batches, put_request
@@ -57,6 +58,7 @@ class Wishes:
     leave_out: Sequence[str] = ()
     kms_key: str = ""
     replace: bool = False
+    overwrite: Sequence[str] = ()
     rebuild_indexes: bool = False
     filter_expression: str | None = None
     names: Members | None = None
@@ -106,8 +108,14 @@ class TableCopy:
             left_out.add(Setting.INDEXES)  # a table with a new key has indexes of its own
         if wishes.replace:
             left_out.add(Setting.DELETION_PROTECTION)  # it would refuse the next run
+        self._is_staging = bool(transform or wishes.replace)
+        self._mark: Mark | None = None
+        self._is_foreign = (
+            False  # whether the target has items, and is no marked copy of this source
+        )
         if there is not None and not wishes.no_items:
             self._check_direction(there)
+            self._check_marks(there)
             confirm_write(target, there, err, is_meant=wishes.write_to_follower or wishes.dry_run)
         if wishes.replace and (there or {}).get("DeletionProtectionEnabled"):
             raise CommandFailed(
@@ -159,6 +167,54 @@ class TableCopy:
                 " the copy would overwrite newer items"
             )
 
+    def _check_marks(self, there: Members) -> None:
+        """Refuse what the marks of both tables forbid, and note whose items the target has."""
+        source, target = self._source, self._target
+        refuse_original(source, self._table, target, there)
+        if self._transform is None:
+            refuse_masked(target, there)
+        elif (row := row_if_allowed(target, there)) and row.is_held(target.timing.now_s()):
+            raise CommandFailed(
+                f"a follower fills {self._new} at {target.url} with unmasked items: stop it first"
+            )
+        if self._is_staging:
+            self._mark = read_mark(target, there)
+            self._is_foreign = not (self._is_own_copy or self._is_empty())
+
+    @property
+    def _is_own_copy(self) -> bool:
+        return self._mark is not None and self._mark.source_id == id_of(self._table)
+
+    def unconsented_loss(self, err: TextIO) -> str:
+        """Count what a table would lose that is no copy of the source. Returns that unless its id was typed."""
+        if not self._is_foreign or self._wishes.dry_run:
+            return ""
+        assert self._there is not None, "it has items"
+        loss = f"{self._new} at {self._target.url} is not marked as a copy of {self._old} at {self._source.url}"
+        if not self._wishes.no_count:
+            loss += f", and the copy would {self._counted()[1]}"
+        if (table_id := id_of(self._there)) in self._wishes.overwrite:
+            tell(err, loss)
+            return ""
+        return (
+            f"{loss}. Check --from and --to. If that is what you mean, give --overwrite {table_id}"
+        )
+
+    def _counted(self) -> tuple[str, str]:
+        """Try the copy without a write. Returns what it would take of the source, and do to the target's items."""
+        there, loss = self._there, ""
+        with closing(Results(self._table, there or self._table, self._transform, "")) as made:
+            self._read(made.of_page, lambda _: None)
+            made.refuse_collisions()
+            if there is not None and not self._wishes.no_count:
+                table = Table(self._target, self._new)
+                counts = made.compare(table, self._wishes.parallel, None)[0].counts
+                replaced = counts[results.Kind.EQUAL] + counts[results.Kind.DIFFERS]
+                others = counts[results.Kind.EXTRA]
+                loss = f"replace {replaced:,} and delete {others * self._wishes.replace:,}"
+                loss += f" of its {counted(replaced + others, 'item')}"
+        return f"{made.kept:,} of the {counted(made.kept + made.dropped, 'item')}", loss
+
     def run(self, out: TextIO, err: TextIO) -> int:
         """Copy the table, print the result, and return the exit code."""
         if self._wishes.dry_run:
@@ -180,35 +236,59 @@ class TableCopy:
         return code or (EXIT_INCOMPLETE if gaps else 0)
 
     def _preview(self, out: TextIO) -> None:
-        what = f"about {self._table.get('ItemCount', 0):,} items"
+        what, loss = f"about {self._table.get('ItemCount', 0):,} items", ""
         if self._wishes.no_items:
             what = "the settings"
-        elif self._transform or self._wishes.filter_expression is not None:
-            with closing(
-                Results(self._table, self._there or self._table, self._transform, "")
-            ) as made:
-                self._read(made.of_page, lambda _: None)
-                made.refuse_collisions()
-            what = f"{made.kept:,} of the {counted(made.kept + made.dropped, 'item')}"
+        elif self._is_reshaped:
+            what, loss = self._counted()
         where = "into a new table"
         if self._exists:
             where = "in place of all that is" if self._wishes.replace else "over what is"
         print(
             f"{self._new}: would copy {what} of {self._old} {where} at {self._target.url}", file=out
         )
+        if loss:
+            print(f"{self._new}: would {loss}", file=out)
+        if self._there and self._is_foreign:
+            flag = f"--overwrite {id_of(self._there)}"
+            print(
+                f"{self._new}: is not marked as a copy of {self._old}, so it needs {flag}", file=out
+            )
 
     def _prepare(self, say: Callable[[str], None]) -> None:
         """Return when the target's table is there, with all that decides who can read it."""
         if not self._exists:
             self._protections.create(self._table, is_on_demand=self._wishes.on_demand)
-        await_table(self._target, self._new)
-        gaps = self._protections.carry(GUARDS, say)
-        if gaps and not self._exists:
+        there = await_table(self._target, self._new)
+        try:
+            if self._is_staging:
+                self._leave_mark(there, say)
+            self._protections.refuse(self._protections.carry(GUARDS, say))
+        except CommandFailed:
             # The empty table would stand in the way of the next run.
             with suppress(CommandFailed):
-                if not has_items(self._target, self._new):
+                if not (self._exists or has_items(self._target, self._new)):
                     self._target.call("DeleteTable", {"TableName": self._new})
-        self._protections.refuse(gaps)
+            raise
+
+    def _leave_mark(self, there: Members, say: Callable[[str], None]) -> None:
+        """Mark the target before its first item, so that an interrupted run leaves no masked item without it."""
+        # The tables before this one may have taken hours.
+        is_other = self._there is not None and id_of(there) != id_of(self._there)
+        was_empty = not (self._is_foreign or self._is_own_copy)
+        with suppress(Refused):  # the caller may be allowed only to write
+            is_other = is_other or (was_empty and has_items(self._target, self._new))
+        if is_other:
+            raise CommandFailed(
+                f"{self._new} at {self._target.url} has been replaced or filled since it was checked"
+            )
+        mark = Mark(id_of(self._table), self._transform is not None)
+        if mark == self._mark or (self._is_foreign and not self._wishes.replace):
+            return  # a table that keeps items of its own does not become a copy
+        if not write_mark(self._target, there, mark):
+            say(
+                f"cannot be marked as a copy without tags, so the next run needs --overwrite {id_of(there)}"
+            )
 
     def _carry_the_rest(self, say: Callable[[str], None], *, may_have_own_items: bool) -> list[Gap]:
         held = [Setting.TIME_TO_LIVE] if may_have_own_items else []

@@ -78,6 +78,14 @@ def add_seed(commands: Any) -> None:
     )
     add_consent(
         parser,
+        "--masked",
+        "the files' items for this masked copy are made up, or masked already; can be repeated",
+        action="append",
+        default=[],
+        metavar="TABLE",
+    )
+    add_consent(
+        parser,
         "--accept-loss",
         "switch on time to live in this table, although that may delete items which it has; can be repeated",
         action="append",

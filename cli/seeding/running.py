@@ -18,6 +18,7 @@ from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write
+from cli.client.staging import is_masked
 from cli.client.tables import (
     await_table,
     describe,
@@ -196,6 +197,9 @@ def _load(
     if writes:
         announce_writes(target, flags, err)
     for name in (name for name in writes if name in existing):
+        if any(not step.is_delete for step in writes[name]) and is_masked(target, existing[name]):
+            loss = f"{name} is a masked copy, and nothing masks the items of these files"
+            demand_consent(loss, f"--masked {name}", err, is_given=name in flags.masked)
         if writes[name] or name in expiries:
             confirm_write(target, existing[name], err, is_meant=flags.write_to_follower)
         if name in expiries:

@@ -114,6 +114,7 @@ class Comparison:
         self._replicators = Replicators(*self._tables)
         if options.repairs:
             self._replicators.check_repair()
+            self._replicators.check_marks()
         self._lag = self._chosen_lag()
         self._expiries = options.expiries or (
             expiry_attribute_if_told(source, names[0]),

@@ -10,6 +10,7 @@ from cli.client.definitions import are_replicas
 from cli.client.endpoints import Refused
 from cli.client.moves import row_if_allowed, row_of
 from cli.client.replicator_state import Identity, Phase, Row, identity_of
+from cli.client.staging import refuse_masked, refuse_original
 from cli.copying.comparing.lags import ReplicatorsLag
 from cli.copying.comparing.reading import Table
 
@@ -55,6 +56,12 @@ class Replicators:
         if row is None or not row.is_held(target.endpoint.timing.now_s()):
             return False
         return _follows(row, self._source)
+
+    def check_marks(self) -> None:
+        """Raise if a repair would unmask a staging table, or overwrite a table with its staging copy."""
+        source, target = self._source, self._target
+        refuse_masked(target.endpoint, target.description)
+        refuse_original(source.endpoint, source.description, target.endpoint, target.description)
 
     def check_repair(self) -> None:
         """Raise if the target may have writes that the source lacks, which a repair would destroy."""

@@ -24,6 +24,7 @@ from cli.client.replicator_state import (
     is_one_table,
 )
 from cli.client.scanning import segments_for
+from cli.client.staging import refuse_masked, refuse_original
 from cli.client.tables import STATE_TABLE, describe, expiry_attribute, has_items
 from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
@@ -131,6 +132,9 @@ class Inspector:
                 chosen = self._exports(table)
                 load, left = "export", chosen.lines
                 lines += self._check_unfiltered(chosen)
+        if (there := describe(self._target, self._new)) is not None:
+            refuse_masked(self._target, there)
+            refuse_original(self._source, table, self._target, there)
         lines += self.check_direction()
         return lines + self._plan(table, load, left)
 

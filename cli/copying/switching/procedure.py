@@ -33,6 +33,7 @@ from msgspec.structs import replace
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.replicator_state import StateTable
+from cli.client.staging import remove_mark
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
@@ -288,6 +289,9 @@ class Switch:
         for pair in self._pairs:
             rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
         self._wait_out_unanswered()  # a comparison of all items can take hours
+        for pair in self._pairs:
+            # Before the clients come, or the old table could still replace what they write.
+            remove_mark(self._new, pair.new_table)
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:

@@ -12,6 +12,7 @@ from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
 from cli.client.replicator_state import Phase
+from cli.client.staging import TAG, is_masked
 from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
@@ -68,6 +69,11 @@ def no_way_back(refusal: Refused) -> CommandFailed:
 
 def _check_way_back(old: Endpoint, new: Endpoint, pair: Pair, options: Options) -> None:
     """Refuse to follow what the clients write back into a table that more callers can read."""
+    if is_masked(old, pair.old_table):
+        raise CommandFailed(
+            f"following back would put unmasked items into {pair.old_name} at {old.url}, which is a masked copy."
+            f" Give --one-way, or remove its tag {TAG}"
+        )
     back = Protections(new, old, (pair.new_name, pair.old_name), options.replicator.leave_out)
     gaps = back.gaps(each for each in GUARDS if each is not Setting.TAGS)
     if gaps := [each for each in gaps if each.obstacle]:

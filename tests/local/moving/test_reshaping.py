@@ -127,7 +127,7 @@ def after_first_write(monkeypatch, action):
 
 
 def test_a_filter_and_a_random_function_replace_a_table(tables):
-    assert tables.copy() == 0
+    assert tables.copy("--replace") == 0
     words = "--filter-expression", "n < :n", "--expression-attribute-values", '{":n": 10}'
     body = "return None if item['n'] == 0 else item | {'n': str(item['n']), 'r': uuid.uuid4().bytes.hex()}"
     assert tables.copy(*words, body=body) == 1
@@ -162,7 +162,7 @@ def test_a_new_key_and_items_that_collide_even_if_they_are_equal(tables):
 
 
 def test_a_failure_names_the_line_and_the_item_and_deletes_nothing(tables):
-    assert tables.copy() == 0
+    assert tables.copy("--replace") == 0
     assert tables.copy("--replace", body="1 / (item['n'] - 7)") == 1
     assert "f.py, line 3: DivisionByZero" in tables.err
     assert '{"pk":{"S":"7"}}' in tables.err
@@ -183,7 +183,7 @@ def test_a_result_that_the_target_lacks_fails_the_copy(tables, monkeypatch, harm
 
 
 def test_a_deletion_that_has_no_effect_fails_the_copy(tables, monkeypatch):
-    assert tables.copy() == 0
+    assert tables.copy("--replace") == 0
     write = Writer.write
     monkeypatch.setattr(
         Writer, "write", lambda *both: b"Delete" in bytes(both[1][0]) or write(*both)
@@ -203,7 +203,7 @@ def test_a_source_that_is_written_meanwhile_is_told(tables, monkeypatch):
 def test_only_an_expired_result_may_be_gone(tables, monkeypatch, offset_s, code):
     wish = {"Enabled": True, "AttributeName": "until"}
     tables.old.update_time_to_live(TableName="orders", TimeToLiveSpecification=wish)
-    assert tables.copy() == 0
+    assert tables.copy("--replace") == 0
     after_first_write(
         monkeypatch, lambda: tables.new.delete_item(TableName="orders", Key={"pk": {"S": "3"}})
     )

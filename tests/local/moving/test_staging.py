@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -56,6 +57,7 @@ def test_staging_is_refreshed_twice_and_holds_nothing_unmasked(tmp_path):
             for number in range(30):
                 source.put_item(TableName=name, Item=person(number, "DE" if number % 10 else "CH"))
         profiles = {"production": reader.credentials, "staging": staging.credentials}
+        profiles["root"] = production.credentials
         (tmp_path / "keys").write_text(
             "".join(
                 f"[{name}]\naws_access_key_id={each.access_key}\naws_secret_access_key={each.secret_key}\n"
@@ -75,15 +77,18 @@ def test_staging_is_refreshed_twice_and_holds_nothing_unmasked(tmp_path):
             "MASK_SECRET": "the-secret-of-the-mask",
         }
 
-        def refresh():
-            done = subprocess.run(
-                ["sh", "-c", command],
+        def run(line):
+            return subprocess.run(
+                ["sh", "-c", line],
                 cwd=tmp_path,
                 env=environment,
                 capture_output=True,
                 text=True,
                 check=False,
             )
+
+        def refresh():
+            done = run(command)
             assert done.returncode == 0, done.stdout + done.stderr
             assert "unmasked" not in done.stdout + done.stderr
             return [
@@ -106,6 +111,24 @@ def test_staging_is_refreshed_twice_and_holds_nothing_unmasked(tmp_path):
         again, _ = refresh()
         assert again.keys() == customers.keys() - {"c1"} | {"c31"}
         assert again["c2"] == customers["c2"]
+
+        forgotten = run(command.replace("--transform mask.py", ""))
+        assert forgotten.returncode == 1
+        assert "is a masked copy, which takes items only from" in forgotten.stderr
+        # Neither deletion protection nor the profile's permissions stand in the way here.
+        for name in TABLES:
+            source.update_table(TableName=name, DeletionProtectionEnabled=False)
+        before = [source.scan(TableName=name, ConsistentRead=True)["Items"] for name in TABLES]
+        exchanged = re.sub(
+            "--(from|to)", lambda it: "--to" if it[1] == "from" else "--from", command
+        )
+        exchanged = run(exchanged.replace("-profile production", "-profile root"))
+        assert exchanged.returncode == 1
+        assert f"is a masked copy of customers at {production.endpoint}" in exchanged.stderr
+        assert [
+            source.scan(TableName=name, ConsistentRead=True)["Items"] for name in TABLES
+        ] == before
+
         shown = json.dumps(
             [again, target.describe_table(TableName="customers")["Table"]], default=str
         )
