@@ -65,8 +65,10 @@ class Bench:
     def _erase(self, *arguments: str) -> list[dict[str, Any]]:
         with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
             code = run_command(["erase", *arguments, "--json", *self._found])
-        assert code == 0, out.getvalue() + err.getvalue()
-        return json.loads(out.getvalue())["erasures"]
+        assert code in (0, 4), err.getvalue()  # 4 names the tables that were restored before
+        erasures = json.loads(out.getvalue())["erasures"]
+        assert all(each["is_free_in_all_regions"] for each in erasures), erasures
+        return erasures
 
     def deleting(self, table: str, *flags: str) -> Cost:
         def erase() -> None:

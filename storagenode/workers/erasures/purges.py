@@ -6,7 +6,7 @@ admin has heard from all does it again.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from itertools import groupby
 from typing import Final
 
@@ -35,7 +35,9 @@ SPARED_BYTES_MIN: Final = 8 << 20
 _FILES: Final = "is rewriting its files"
 
 
-def ranges_to_purge(engine: Engine, table_ids: list[int], other_groups: list[int]) -> list[Range]:
+def ranges_to_purge(
+    engine: Engine, table_ids: list[int], other_groups: Iterable[int]
+) -> list[Range]:
     """Return the ranges that may have had anything of some tables, given in order. It can block.
 
     Feeds and expiries lie under their groups, and this disk may have had groups of the tables that it no longer
