@@ -68,6 +68,8 @@ class Replication:
         legacy_ms: In version 2017.11.29, when the global table was made; 0: it is of the newer version.
         is_leaving: In version 2017.11.29, whether this region's table is to be one of its own again.
         awaits_copy: Whether this region's replica serves no clients, because it is not filled yet or is stale.
+        withheld: By the id of an erasure, the time up to which this region gives nobody its writes under the
+            erasure's keys (`catalog.erasures.set_backs`).
     """
 
     global_id: str
@@ -77,6 +79,7 @@ class Replication:
     legacy_ms: int = 0
     is_leaving: bool = False
     awaits_copy: bool = False
+    withheld: tuple[tuple[str, int], ...] = ()
 
     def setting(self, name: str) -> Any:
         """The value of a setting; None if it is null, or nobody changed it."""

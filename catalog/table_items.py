@@ -180,6 +180,8 @@ def _replication(of: Replication) -> Item:
         item["is_leaving"] = {"BOOL": of.is_leaving}
     if of.awaits_copy:
         item["awaits_copy"] = {"BOOL": True}
+    if of.withheld:
+        item["withheld"] = {"M": {name: number(until_us) for name, until_us in of.withheld}}
     return item
 
 
@@ -393,6 +395,7 @@ def _parse_time_to_live(live: Mapping[str, Mapping[str, Any]]) -> TimeToLive:
 
 
 def _parse_replication(found: Mapping[str, Mapping[str, Any]]) -> Replication:
+    withheld = found.get("withheld", {"M": {}})["M"]
     gone = {each["S"] for each in found.get("gone", {"L": ()})["L"]}
     return Replication(
         found["global_id"]["S"],
@@ -410,6 +413,7 @@ def _parse_replication(found: Mapping[str, Mapping[str, Any]]) -> Replication:
         integer_or(found, "legacy_ms", 0),
         "is_leaving" in found and found["is_leaving"]["BOOL"],
         "awaits_copy" in found,
+        tuple((name, integer(withheld, name)) for name in sorted(withheld)),
     )
 
 

@@ -39,6 +39,8 @@ class ErasureRow:
         pasts: What else it filters: the ancestors that the request has named, and the table's former
             states in other clusters.
         is_swept: Whether this cluster has deleted all of its items once.
+        is_exact, escaped_us: Those of its `ErasureRule`. An exact erasure ends here with this region's sweep.
+        further_cut_us: This region's cut after it was restored (`set_backs`); `NO_CUT` while that is due.
     """
 
     table_name: str
@@ -53,6 +55,9 @@ class ErasureRow:
     uuids: tuple[str, ...] = ()
     pasts: tuple[Past, ...] = ()
     is_swept: bool = False
+    is_exact: bool = False
+    further_cut_us: int = 0
+    escaped_us: int = 0
 
     @property
     def is_of_descendant(self) -> bool:

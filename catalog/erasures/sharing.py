@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from catalog.erasures.rows import ErasureRow, ProgressRow, row_name, with_identity
+from catalog.global_tables.members import State, members_of
 from catalog.global_tables.shared_settings import ERASURE, of_region, with_settings
 from catalog.regions import region_number
 from catalog.rows import SettingRow
@@ -24,6 +25,8 @@ RULE_KEYS_MAX: Final = 2_000
 """Maximum keys and prefixes in a table's rules. Further records wait, and further requests are refused."""
 SHARED_BYTES_MAX: Final = 128 << 10
 """Bytes of a table's settings about erasures from which a request is refused, since a row's size is limited."""
+LEFT_AHEAD_US: Final = 60 * 1_000_000
+"""How far the stamps of a region that leaves may be ahead of this one's clock. Partitions refuse later ones."""
 _LEFT: Final = "left_erasures"
 _SETTING_BYTES: Final = 64
 """What a setting takes beside its name and value."""
@@ -74,6 +77,16 @@ def region_states(table: TableDescription, erasure_id: str) -> dict[str, RegionS
     }
 
 
+def states_said_by(table: TableDescription, region: str) -> dict[str, RegionState]:
+    """Return what a region has said, by the ids of the erasures."""
+    suffix = of_region("", region)
+    return {
+        name[len(ERASURE) : -len(suffix)]: msgspec.json.decode(value, type=RegionState)
+        for name, value in _settings(table).items()
+        if name.endswith(suffix)
+    }
+
+
 def unconfirmed_regions(table: TableDescription, erasure_id: str) -> list[str]:
     """Return the other regions that have not said that they have deleted and sent all."""
     states = region_states(table, erasure_id)
@@ -95,13 +108,17 @@ def with_known_cuts(
 ) -> ErasureRow:
     """Return a record with the cuts in the table's settings. A region that has left without one gets it now.
 
+    So does one that is leaving: it makes no cut any more, and its last writes would wait for that for ever.
+
     If they say that all its regions are done while this replica's progress is not `is_sent`, it has ended before:
     the replica is a later one, or was set back.
     """
-    left = set(row.regions) - {region, *other_regions(table)}
+    members = {} if table.replication is None else members_of(table.replication)
+    leaving = {name for name, each in members.items() if each.state is State.LEAVING}
+    left = set(row.regions) - {region, *(set(other_regions(table)) - leaving)}
     states = region_states(table, row.erasure_id)
     said = {name: state.cut_us for name, state in states.items() if state.cut_us}
-    cuts = dict.fromkeys(left, now_us) | said | dict(row.cuts)
+    cuts = dict.fromkeys(left, now_us + LEFT_AHEAD_US) | said | dict(row.cuts)
     has_ended = all(states.get(name, RegionState()).is_sent for name in set(row.regions) - left)
     ended_us = max(said.values(), default=0) if has_ended and not is_sent else 0
     return replace(row, cuts=tuple(sorted(cuts.items())), ended_us=row.ended_us or ended_us)
@@ -133,13 +150,26 @@ def regions_without_cut(row: ErasureRow) -> set[str]:
     return set(row.regions) - dict(row.cuts).keys()
 
 
+def lacks_own_cut(row: ErasureRow, region: str) -> bool:
+    """Whether this region has yet to make a cut: its first, or a further one."""
+    return region in regions_without_cut(row) or row.further_cut_us == NO_CUT
+
+
+def with_own_cut(row: ErasureRow, region: str, cut_us: int) -> ErasureRow:
+    """Return a record with the cut that this region has lacked."""
+    if row.further_cut_us == NO_CUT:
+        return replace(row, further_cut_us=cut_us)
+    return replace(row, cuts=tuple(sorted((*row.cuts, (region, cut_us)))))
+
+
 def rule_of(row: ErasureRow, region: str) -> ErasureRule:
     """Return a record's rule for the partitions in a region."""
     cuts = dict.fromkeys(row.regions, NO_CUT) | dict(row.cuts)
     numbered = {region_number(name): cut for name, cut in cuts.items()}
     if region in cuts:
-        numbered[0] = cuts[region]
-    return ErasureRule(row.keys, row.asked_us or row.at_us, tuple(sorted(numbered.items())))
+        numbered[0] = row.further_cut_us or cuts[region]
+    asked_us, listed = row.asked_us or row.at_us, tuple(sorted(numbered.items()))
+    return ErasureRule(row.keys, asked_us, listed, row.is_exact, row.escaped_us)
 
 
 def in_hand(rows: Iterable[ErasureRow], progress: Mapping[str, ProgressRow]) -> list[ErasureRow]:
@@ -168,6 +198,10 @@ def with_erasures(
         table = replace(table, erasing=rules, rules_version=table.rules_version + 1)
     if table.replication is None:
         return table
+    unsent = (row for row in rows if row.further_cut_us and not progress[row.erasure_id].is_sent)
+    withheld = tuple(sorted((row.erasure_id, row.further_cut_us) for row in unsent))
+    if withheld != table.replication.withheld:
+        table = replace(table, replication=replace(table.replication, withheld=withheld))
     known, wanted = _settings(table), dict[str, object]()
     unsettled_ids = {row.erasure_id for row in unsettled}
     for row in rows:

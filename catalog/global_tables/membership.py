@@ -141,7 +141,7 @@ def first_replication(theirs: Replication, region: str) -> Replication:
     asked = members_of(theirs)[region]
     own = Member(asked.replica_id, State.FILLING, asked.incarnation + 1)
     # In version 2017.11.29 an existing table joins, and goes on serving its clients.
-    ours = replace(theirs, region=region, awaits_copy=not theirs.legacy_ms)
+    ours = replace(theirs, region=region, awaits_copy=not theirs.legacy_ms, withheld=())
     return with_entries(ours, {region: own})
 
 
@@ -198,7 +198,7 @@ def replication_rules(replication: Replication | None) -> object:
         return None
     entries = [each for each in replication.settings if each.name.startswith(MEMBER)]
     repairs = epoch_of(replication), horizon_us(replication)
-    return replace(replication, settings=()), entries, repairs
+    return replace(replication, settings=(), withheld=()), entries, repairs
 
 
 def _with_replication(table: TableDescription, replication: Replication) -> TableDescription:

@@ -15,7 +15,7 @@ These settings of the catalog hold the state:
     disagreed/<region>   by the id of each table whose shared settings differ there, the Unix millisecond since when
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias, TypeVar
 
 import msgspec
@@ -55,6 +55,7 @@ class Watch(msgspec.Struct, frozen=True):
         found_ms: When it was last found to have lost time; 0: never.
         beat_us: When it stored `beat`, by its own clock; 0 if it does not say.
         silent_ms: Since when it has answered no heartbeat; 0 if it answers.
+        cluster_version: Its cluster version when it last took a heartbeat; 0 if it does not say, as 1.0.0rc2.
     """
 
     cluster_id: str = ""
@@ -64,6 +65,7 @@ class Watch(msgspec.Struct, frozen=True):
     found_ms: int = 0
     beat_us: int = 0
     silent_ms: int = 0
+    cluster_version: int = 0
 
     @property
     def has_lost_time(self) -> bool:
@@ -136,7 +138,13 @@ def after_beat(own: Watched, theirs: Watch, cluster_id: str, now_us: int) -> tup
 
 
 def why_refused(
-    settings: Settings, region: str, cluster_id: str, beat: int, sent_us: int = 0
+    settings: Settings,
+    region: str,
+    cluster_id: str,
+    beat: int,
+    sent_us: int = 0,
+    *,
+    is_strict: Callable[[], bool] = bool,
 ) -> str:
     """Return why a call from another region is refused; empty if it is not.
 
@@ -146,6 +154,7 @@ def why_refused(
         cluster_id: The caller's; empty from the oldest releases.
         beat: The last heartbeat that the caller had when it began the call.
         sent_us: When that was, by its region's clock; 0 if it does not say.
+        is_strict: Whether even a copy that is few heartbeats old would do harm. It is asked only about a late one.
     """
     watch = state_of(settings.get(WATCH + region), Watch)
     if watch.has_lost_time:
@@ -154,7 +163,9 @@ def why_refused(
         return ""
     # The caller could not know the heartbeats that came while its call was under way. Both times are its region's.
     transit_s = min(max(watch.beat_us - sent_us, 0) / 1e6, TRANSIT_MAX_S) if sent_us else 0.0
-    if cluster_id != watch.cluster_id or watch.beat - beat > BEATS_LATE_MAX + transit_s / BEAT_S:
+    late = watch.beat - beat
+    is_old = late > BEATS_LATE_MAX + transit_s / BEAT_S or (late > 0 >= transit_s and is_strict())
+    if cluster_id != watch.cluster_id or is_old:
         return (
             f"the sender is a copy or an older state of the cluster that is known here as {region}"
         )

@@ -72,16 +72,36 @@ class ErasureRule:
     Attributes:
         keys: The partition keys.
         asked_us: The time of the request, which is the cut of all regions that are not listed.
-        cuts: A region's number, or 0 for this one, with its cut or `NO_CUT`.
+        cuts: A region's number with its cut or `NO_CUT`. The number 0 is for the versions that this replica has
+            stamped itself, whose cut is a later one after a restore.
+        is_exact: Whether no version that it hides stays after the sweep, or is stored later. Those that turn out
+            to be later writes come from their region again.
+        escaped_us: After a restore, the time from which other regions may have this replica's versions; 0: never.
     """
 
     keys: ErasedKeys
     asked_us: int
     cuts: tuple[tuple[int, int], ...] = ()
+    is_exact: bool = False
+    escaped_us: int = 0
 
     def hides(self, version: tuple[int, int]) -> bool:
         """Whether an item with one of the keys, in this version, is erased or may yet turn out to be."""
         return version[0] <= dict(self.cuts).get(version[1], self.asked_us)
+
+    def sweeps(self, version: tuple[int, int]) -> bool:
+        """Whether the sweep deletes an item with one of the keys, in this version."""
+        return self.hides(version) if self.is_exact else self.takes(version)
+
+    @property
+    def has_own_cut(self) -> bool:
+        """Whether this region has its cut, so that the sweep may have begun."""
+        return (0, NO_CUT) not in self.cuts
+
+    @property
+    def first_cut_us(self) -> int:
+        """The time up to which the writes of all regions are erased."""
+        return min((self.asked_us, *(cut for _, cut in self.cuts)))
 
     def takes(self, version: tuple[int, int]) -> bool:
         """Whether an item with one of the keys, in this version, is known to be erased."""

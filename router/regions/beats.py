@@ -1,8 +1,12 @@
 """Stores the heartbeats of another region (`catalog.global_tables.watching`)."""
 
 import logging
+from dataclasses import replace
+from functools import partial
 from typing import Final
 
+from catalog.cluster_version import Version
+from catalog.erasures.set_backs import with_erasure_settings, with_withheld
 from catalog.global_tables.shared_settings import settings_digest
 from catalog.global_tables.watching import WATCHED, Watch, Watched, after_beat, next_row, state_of
 from catalog.migrations.m3_stale_copies import sweep_order
@@ -36,6 +40,9 @@ async def take_beat(
         writes = [] if after == before else [write(next_row(name, row, after))]
         return writes, (before, after, is_taken)
 
+    for each in request.tables:
+        if each.erasures and catalog.view.is_at_least(Version.RC3):
+            await catalog.change(partial(_learn_erasures, catalog, each), ATTEMPTS_MAX)
     before, after, is_taken = await catalog.change(plan, ATTEMPTS_MAX)
     if after.found_ms != before.found_ms:
         log.warning(
@@ -50,7 +57,18 @@ async def take_beat(
         is_taken=is_taken,
         beat_us=now_us,
         differing=differing,
+        cluster_version=catalog.view.cluster_version,
     )
+
+
+async def _learn_erasures(catalog: CatalogClient, theirs: BeatRequest.Table) -> WritePlan[None]:
+    """Store a table's erasures. This comes before the heartbeat, which lets this region's items out again."""
+    table = await catalog.fetch_table(theirs.name)
+    ours = None if table is None or table.status == "CREATING" else table.replication
+    if table is None or ours is None or ours.global_id != theirs.global_id:
+        return [], None
+    changed = with_withheld(table, with_erasure_settings(table, theirs.erasures))
+    return [] if changed == table else [update(replace(changed, version=table.version + 1))], None
 
 
 def _differs(table: TableRow | None, theirs: BeatRequest.Table) -> bool:

@@ -10,7 +10,7 @@ from proto.replication_pb2 import PullRequest, PullResponse
 from proto.wire.region_messages import NOT_WHOLE, AskRepair, RepairPage
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.groups import GroupClient
-from runtime.cluster.item_versions import NotReadable, TableKeys
+from runtime.cluster.item_versions import NotReadable, TableKeys, without_withheld
 from runtime.cluster.table_client import TableClient
 from runtime.cluster.table_rules import repair_rule
 
@@ -52,7 +52,7 @@ async def answer_pull(
         )
         page = PullResponse.FromString(answer.response)
         response.differs.extend(page.differs)
-        response.versions.extend(page.versions)
+        response.versions.extend(without_withheld(table, page.versions))
         response.upto = page.upto
         response.fresh_us = min(response.fresh_us, page.fresh_us) if number else page.fresh_us
         response.rest_s = max(response.rest_s, page.rest_s)

@@ -10,9 +10,10 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
+from catalog.erasures.set_backs import has_cut_of
 from catalog.global_tables.key_secrets import keyed_id, translates_from, why_keys_are_refused
 from catalog.global_tables.members import State, members_of
-from catalog.global_tables.watching import why_refused
+from catalog.global_tables.watching import held_beat, why_refused
 from catalog.migrations.m4_peers import UPGRADE_ADVICE
 from catalog.regions import Replication, is_region_name
 from catalog.rows import REGIONS
@@ -58,6 +59,7 @@ APPLY_TIMEOUT_S: Final = 5.0
 REGION_NAME_MAX: Final = 255
 ATTEMPTS_MAX: Final = 5
 """Maximum attempts to send versions to partitions that have moved. Then the other region has to try again."""
+WAITING: Final = "items wait for an undecided transaction, or for a region's cut of an erasure"
 
 _Status = grpc.StatusCode
 _Versioned: TypeAlias = tuple[Version, Action]
@@ -137,7 +139,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
     async def _apply(self, request: replication_pb2.ApplyRequest, response: _Applied) -> None:
         """Give each partition the versions of its items."""
         entry = self._entry(request)
-        self._check_writer(request)
+        self._check_writer(request, lambda: has_cut_of(entry.description, request.region))
         if not request.replica_id:
             raise _Refused(_Status.FAILED_PRECONDITION, UPGRADE_ADVICE)
         _check_members(entry.description.replication, request)
@@ -202,7 +204,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
                 response.has_refused |= any(each.code == TOO_OLD for each in reasons)
                 pairs = zip(versions, reasons, strict=True)
                 waiting = [each for each, why in pairs if why.code not in ("None", TOO_OLD)]
-                return "items of undecided transactions" if waiting else "", waiting
+                return WAITING if waiting else "", waiting
             case WrongPartition():
                 # Probe: another region's versions reach a partition that no longer has their keys.
                 return "", versions
@@ -268,7 +270,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             table = self._row(request)
             _check_keys(table, request.global_id)
             self._check_writer(request)
-            return await answer_pull(services.catalog, services.client, table, request, now_us)
+            beat = held_beat(services.catalog.view.settings, request.region)  # as old as `table`
+            answer = await answer_pull(services.catalog, services.client, table, request, now_us)
+            answer.cluster_id, answer.beat = self._cluster_id, beat
+            return answer
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
         except NotReadable as error:
@@ -342,12 +347,13 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         request: replication_pb2.ApplyRequest
         | replication_pb2.ExchangeRequest
         | replication_pb2.PullRequest,
+        is_strict: Callable[[], bool] = bool,
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""
         settings = self._services.catalog.view.settings
         sent_us = request.sent_us if isinstance(request, replication_pb2.ApplyRequest) else 0
         if reason := why_refused(
-            settings, request.region, request.cluster_id, request.beat, sent_us
+            settings, request.region, request.cluster_id, request.beat, sent_us, is_strict=is_strict
         ):
             raise _Refused(_Status.FAILED_PRECONDITION, reason)
 

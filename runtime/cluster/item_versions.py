@@ -11,10 +11,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from catalog.erasures.set_backs import withheld_keys
+from catalog.regions import region_number
 from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
+from datamodel.items.partial_items import open_item
+from proto.replication_pb2 import ItemVersion
 from proto.wire.messages import Stats, StatsReply
 from proto.wire.region_messages import AskVersions, ItemState, Versions
 from runtime.cluster.catalog import CatalogClient
@@ -25,6 +29,21 @@ from runtime.cluster.table_client import PATIENT_TIMEOUT_S, TIMEOUT_S, TableClie
 REST_S_MAX: Final = 0.25
 """The longest pause after a page."""
 KEYS_MAX: Final = 500
+
+
+def without_withheld(table: TableDescription, versions: Iterable[ItemVersion]) -> list[ItemVersion]:
+    """Return the versions that other regions may get: not this one's that may be built on erased items."""
+    if table.replication is None or not table.replication.withheld:
+        return list(versions)
+    own, name = region_number(table.replication.region), table.key_schema.partition_name
+    keys = withheld_keys(table)
+
+    def until_us(body: bytes) -> int:
+        return max(keys.matching(open_item(body, (name,))[name]), default=0)
+
+    return [
+        v for v in versions if v.is_deleted or v.region != own or v.timestamp > until_us(v.body)
+    ]
 
 
 class NotReadable(Exception):

@@ -14,7 +14,7 @@ so these two have a stored time. Only a log entry of `TIMED_VERSION` writes that
 
 import struct
 from collections.abc import Collection
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from zlib_ng.zlib_ng import crc32
 
@@ -30,6 +30,9 @@ from storagenode.replicas.tombstone_tally import TombstoneTally
 
 Tombstone: TypeAlias = tuple[bytes, Version]
 """An item's key, and the version of its tombstone as it is stored."""
+
+RETRACTED: Final = 0xFFFF
+"""The region's number in the tombstone with which an erasure retracts a version (`leading.erased_versions`)."""
 
 _VERSION = struct.Struct(">QH")
 _TIMED = struct.Struct(">QHQ")

@@ -88,6 +88,7 @@ SIMULATORS = {
         "regions.renewals:simulate",
         "regions.mutations:EXPIRY_MUTATIONS",
     ),
+    "erasures": _in("erasures", "erasures among restores, copies and regions that are away"),
     "strong": _in("strong", "strong tables in three regions, and their conversions"),
     "archives": _ARCHIVES,
     "moments": Simulator(

@@ -9,7 +9,9 @@ from typing import NamedTuple
 from admin.control.backups.erasures.holders import Holder
 from admin.control.erasures.disks import Retentions, last_rewrite_us
 from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.erasures.set_backs import is_unheard
 from catalog.erasures.sharing import other_regions, region_states, unconfirmed_regions
+from catalog.global_tables.watching import Settings
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from catalog.triggers.rows import DestinationRow, MappingRow
 from proto.admin_pb2 import ErasureHolder
@@ -88,7 +90,7 @@ class LiveHolders:
         if table.key_schema.sort_name is not None or not table.key_schema.secret:
             name = "the items' stored keys; longer while a region is away"
             yield ErasureHolder(kind="tombstones", name=name, last_ms=last_ms)
-        silent = silent_regions(table, row, progress)
+        silent = silent_regions(table, row, progress, self._view.settings)
         for region in table.replication.peers:
             state = "has not confirmed" if region in silent else "has its own report"
             yield ErasureHolder(kind="region", name=f"{region} {state}")
@@ -107,7 +109,11 @@ async def stored_holders(
     return {name: [ErasureHolder(**e._asdict()) for e in some] for name, some in found.items()}
 
 
-def silent_regions(table: TableDescription, row: ErasureRow, progress: ProgressRow) -> list[str]:
-    """Return the regions that may have erased items in their table, as one that was restored since."""
-    is_forgotten = progress.is_settled and not region_states(table, row.erasure_id)
-    return [] if is_forgotten else unconfirmed_regions(table, row.erasure_id)
+def silent_regions(
+    table: TableDescription, row: ErasureRow, progress: ProgressRow, settings: Settings
+) -> list[str]:
+    """Return the regions that may have erased items in their table, as one that was or may be restored since."""
+    if progress.is_settled and not region_states(table, row.erasure_id):
+        return []  # a copy from before the erasure is too old to join
+    unconfirmed = unconfirmed_regions(table, row.erasure_id)
+    return [e for e in other_regions(table) if e in unconfirmed or is_unheard(settings, e)]

@@ -17,7 +17,9 @@ from admin.control.peers import Peers
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.requests import request_repair
 from admin.control.schedule import Schedule
+from catalog.erasures.set_backs import erasure_settings, with_doubts
 from catalog.global_tables.membership import live_members
+from catalog.global_tables.repairs import with_repair_requested
 from catalog.global_tables.shared_settings import settings_digest
 from catalog.global_tables.watching import (
     BEAT_S,
@@ -112,7 +114,10 @@ class RegionWatcher(Reconciler):
         watch, now_ms = state_of(row, Watch), int(self._wall_clock() * 1000)
         ours = {
             table.table_id: BeatRequest.Table(
-                name=table.name, global_id=shared.global_id, digest=settings_digest(shared)
+                name=table.name,
+                global_id=shared.global_id,
+                digest=settings_digest(shared),
+                erasures=erasure_settings(table) if watch.has_lost_time else b"",
             )
             for table in tables
             if (shared := table.replication) and _shares_settings(shared, region)
@@ -130,9 +135,13 @@ class RegionWatcher(Reconciler):
             await self._store_disagreements(region, differing, now_ms)
             return
         if answer.is_taken and watch.has_lost_time:
+
+            def restored(table: TableRow, cause: str, at_ms: int) -> TableRow:
+                return with_doubts(with_repair_requested(table, cause, at_ms), region, at_ms)
+
             for each in ours.values():
                 cause = f"restored:{region}:{watch.found_ms}"
-                await request_repair(self._catalog, each.name, cause, now_ms)
+                await request_repair(self._catalog, each.name, cause, now_ms, restored)
         await self._store(region, row, _after_answer(watch, answer, now_ms))
         names = set(answer.differing)
         differing = [table_id for table_id, each in ours.items() if each.name in names]
@@ -211,7 +220,12 @@ def _after_answer(watch: Watch, answer: BeatResponse, now_ms: int) -> Watch:
     """Return what is known of a region after its answer to a heartbeat."""
     if answer.is_taken:
         return Watch(
-            answer.cluster_id, answer.beat, watch.horizon_us, "", watch.found_ms, answer.beat_us
+            answer.cluster_id,
+            answer.beat,
+            watch.horizon_us,
+            found_ms=watch.found_ms,
+            beat_us=answer.beat_us,
+            cluster_version=answer.cluster_version,
         )
     found_ms = watch.found_ms if watch.has_lost_time else max(now_ms, watch.found_ms + 1)
     return replace(watch, stage=OLDER, found_ms=found_ms, silent_ms=0)

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from datamodel.expressions.digests import RULES_CHANGED
+from datamodel.items.erased_keys import ErasureRule
 from datamodel.items.items import check_body
 from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_size
@@ -126,14 +127,19 @@ class Evaluator:
 
     def _stored_or_hidden(self, key: bytes) -> Stored | None:
         """Like `stored`, but mark an item that an erasure hides."""
-        found, rules = self.stored(key), self._feed.erasing
-        if found is None or rules is None:
+        found = self.stored(key)
+        if found is None or not (erasures := self._erasures_of(found[0])):
             return found
         proposed = Proposed(self._overlay, self._proposals, self._draft.timestamp)
-        version, name = self._versions.version_of(key, proposed), rules.key_names[0]
-        value = open_item(found[0], (name,))[name]
-        is_hidden = any(each.hides(version) for each in self._feed.erasures.matching(value))
-        return Hidden(*found) if is_hidden else found
+        version = self._versions.version_of(key, proposed)
+        return Hidden(*found) if any(each.hides(version) for each in erasures) else found
+
+    def _erasures_of(self, body: bytes) -> list[ErasureRule]:
+        """Return the unfinished erasures that have an item's partition key."""
+        if (rules := self._feed.erasing) is None:
+            return []
+        name = rules.key_names[0]
+        return self._feed.erasures.matching(open_item(body, (name,))[name])
 
     def evaluate(self, request: Write, kind: WriteKind) -> Evaluated:
         """What a write does. Its keys were in the partition when it arrived.
@@ -340,6 +346,7 @@ class Evaluator:
             self._feed.recorder,
             Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None,
             self._transactions.locked,
+            self._erasures_of,
         )
         self.depends_on = max(self.depends_on, rests_on)
         return effect

@@ -4,12 +4,13 @@ A version from elsewhere is applied if it is newer than the item's. The result d
 how often. An expiry is applied in the same way, with the version just above the one that expired.
 
 An item from before the horizon, under a key that has none here, may be one whose deletion is forgotten. It is
-refused, whoever sends it (`repair_state.suspect_upto_us`). No version is dropped in silence.
+refused, whoever sends it (`repair_state.suspect_upto_us`). Only erased versions are dropped in silence.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
+from datamodel.items.erased_keys import ErasureRule
 from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Reason, Refused, Write
@@ -21,6 +22,7 @@ from storagenode.feed.repair_state import suspect_upto_us
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
+from storagenode.replicas.leading.erased_versions import ErasedVersions, must_wait
 from storagenode.replicas.leading.unchanged import record_unchanged
 from storagenode.replicas.log_entries import TIMED_VERSION
 from storagenode.replicas.versions import Tombstone, stored_version, tombstone_version
@@ -95,6 +97,7 @@ class LeaderVersions(EntryPart):
         self._ask = ask
         self.pending: dict[bytes, tuple[Version, int]] = {}
         self._to_forget: Sequence[Tombstone] = ()
+        self._erased = ErasedVersions()
 
     # --- versions from elsewhere ---
 
@@ -117,6 +120,7 @@ class LeaderVersions(EntryPart):
         recorder: Recorder | None,
         indexing: Indexing | None,
         locked: Collection[bytes],
+        erasures_of: Callable[[bytes], Sequence[ErasureRule]],
     ) -> tuple[Effect | Refusal, int]:
         """Decide what a write does that was done in another region: all that is newer than what is here. Items of
         undecided transactions wait, and those that are too old are refused: the answer has reasons then.
@@ -128,6 +132,7 @@ class LeaderVersions(EntryPart):
             recorder: Collects the feed's records.
             indexing: Keeps the local indexes.
             locked: Keys that undecided transactions hold.
+            erasures_of: Returns the unfinished erasures that have the partition key of an item.
 
         Returns:
             The effect, and the highest number of a proposal that it rests on.
@@ -137,15 +142,17 @@ class LeaderVersions(EntryPart):
             return NO_REPLICAS, 0
         actions, versions, rests_on = [], [], 0
         reasons = []
+        self._erased.now_us = proposed.timestamp
         suspect_us = _suspect_upto_us(self._owner.feed, request)
         for action, version in zip(request.actions, request.versions or (), strict=True):
             # Every replica would fail on an entry that does not fit into a record's header.
             assert version[0] >= 0 and 0 <= version[1] < 1 << 16, version  # noqa: PT018
             known, number = self._known(action.key, region, proposed)
             rests_on = max(rests_on, number)
-            if version <= known:
+            erasures = () if action.kind == DELETE else erasures_of(action.body)
+            if version <= known or self._erased.drops(action.key, version, erasures):
                 reasons.append(NO_FAILURE)
-            elif action.key in locked:
+            elif action.key in locked or (erasures and must_wait(version, erasures)):
                 reasons.append(CONFLICT)
             # An older deletion of the key proves nothing: it can have come again after a later one was forgotten.
             elif version[0] <= suspect_us and action.kind != DELETE and read(action.key) is None:
@@ -154,7 +161,11 @@ class LeaderVersions(EntryPart):
             else:
                 reasons.append(NO_FAILURE)
                 actions.append(action)
-                versions.append((action.key, *version))
+                retraction = None
+                if request.cause == CAUSE_ERASURE and (old := read(action.key)) is not None:
+                    erased = self.version_of(action.key, proposed)
+                    retraction = self._erased.retraction(action.key, erased, erasures_of(old[0]))
+                versions.append((action.key, *(retraction or version)))
         effect: Effect | Refusal = Effect()
         if actions:
             effect = evaluate(actions, read, recorder=recorder, indexing=indexing, is_decided=True)
@@ -166,8 +177,8 @@ class LeaderVersions(EntryPart):
         return effect, rests_on
 
     def version_of(self, key: bytes, proposed: Proposed) -> Version:
-        """Return an item's newest version. In a table without replicas, this region has the number 0."""
-        return self._known(key, region_of(self._owner.feed), proposed)[0]
+        """Return an item's newest version. One that this replica has stamped itself has the region 0."""
+        return self._known(key, 0, proposed)[0]
 
     def _known(self, key: bytes, region: int, proposed: Proposed) -> tuple[Version, int]:
         """The newest version of an item, and the number of the proposal that it comes from (0: it is applied)."""

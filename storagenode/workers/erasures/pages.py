@@ -168,9 +168,10 @@ class ErasurePages:
                     if not (is_item and matching):
                         cursor.skip_to(part_start(stored_key, ITEMS_PART, len(DATA)))
                         continue
-                    version = record_timestamp(record), record_region(record) or own
+                    stored = record_timestamp(record), record_region(record)
+                    version = stored[0], stored[1] or own
                     for number in matching:
-                        if request.rules[number].takes(version):
+                        if request.rules[number].sweeps(stored):
                             found.erased.setdefault(key, (version, []))[1].append(number)
                         else:
                             found.later[number] += 1

@@ -15,7 +15,7 @@ from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY, CAUSE_REGION, 
 from proto.wire.region_messages import SentTo, Version
 from storagenode.engines.engine import TOMBSTONES, View, feed_key
 from storagenode.feed.records import decode_feed_record
-from storagenode.replicas.versions import tombstone_version
+from storagenode.replicas.versions import RETRACTED, tombstone_version
 
 RECORDS_MAX: Final = 500
 BYTES_MAX: Final = 512 << 10
@@ -31,7 +31,7 @@ class RegionBatch:
         size_bytes: About how large it is.
         oldest: Time stamp of the oldest change in it; 0 if it has none.
         has_gap: Whether the region has refused one of its items, or it lacks an expiry whose key a split has given
-            to another partition.
+            to another partition. A withheld or retracted version needs a repair too.
     """
 
     position: int
@@ -141,6 +141,7 @@ def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRec
     if tombstone is None:
         return  # it was forgotten because no region has the item any more
     timestamp, region = tombstone_version(tombstone)
+    batch.has_gap |= record.cause == CAUSE_ERASURE and region == RETRACTED
     if (
         timestamp <= record.timestamp
     ):  # else a later deletion has replaced it, and is sent in its turn

@@ -17,7 +17,9 @@ from typing import Final, NamedTuple
 
 import grpc
 
+from catalog.erasures.set_backs import has_cut_of
 from catalog.global_tables.key_secrets import keyed_id
+from catalog.global_tables.watching import WATCH, why_refused
 from datamodel.errors import MalformedItem
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
@@ -271,7 +273,8 @@ class Step:
             bytes_max=bytes_max,
             ranges=ranges,
         )
-        size = request.ByteSize()
+        size, settings = request.ByteSize(), peers.access().view.settings
+        watched = {name: settings[name] for name in (WATCH + region,) if name in settings}
         try:
             response: PullResponse = await stub.Pull(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
@@ -280,6 +283,11 @@ class Step:
             await peers.failed(region, self._shared.pace.now())
             raise Blocked(f"{error.code().name}: {error.details()}") from error
         self._shared.link_bytes += size + response.ByteSize()
+        if response.versions and has_cut_of(table, region):
+            # A restored source may have erased items, and knows that only once it has taken a heartbeat.
+            source = region, response.cluster_id, response.beat
+            if reason := why_refused(watched, *source, is_strict=lambda: True):
+                raise Blocked(reason)
         self.source_now_us = self.source_now_us or response.now_us
         self._owe(response.rest_s)
         await self._lower_floor(response.fresh_us)
@@ -299,7 +307,7 @@ class Step:
             case Written(reasons=reasons) if any(each.code == TOO_OLD for each in reasons):
                 raise Blocked(OLD_ITEMS)
             case Written():
-                raise Blocked("an undecided transaction holds an item")
+                raise Blocked("an undecided transaction or an erasure holds an item")
             case Refused(code="ValidationException") if len(versions) > 1:
                 # With the items that they replace they may be too much for one log entry.
                 await self._write(versions[: len(versions) // 2])

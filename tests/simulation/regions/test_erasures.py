@@ -18,6 +18,7 @@ from storagenode.workers.erasures import pages
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated, no, rewritten
+from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import TABLE, play
 from tests.support.erasing import erase_fields
 
@@ -222,7 +223,8 @@ def test_a_region_from_older_directories_erases_by_the_record_alone():
             next(iter(each.admins[0].product.catalog.view.rows(ErasureRow).values()))
             for each in scene.clusters
         )
-        assert 0 < repeated.ended_us <= first.ended_us == first.at_us < repeated.at_us
+        assert 0 < first.ended_us == first.at_us
+        assert repeated.ended_us == dict(first.cuts)[REGIONS["b"]] < repeated.at_us
 
     play(script, 0, letters="ab")
 

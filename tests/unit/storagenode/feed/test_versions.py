@@ -183,7 +183,9 @@ def test_items_of_undecided_transactions_wait_and_others_do_not():
         1, 7, b"", [put("a", 1), put("b", 1)], cause=CAUSE_REGION, versions=[(5, 9), (5, 9)]
     )
     proposed = Proposed({}, {}, 1)
-    effect, _ = versions.evaluate(request, proposed, lambda _: None, None, None, {key("a")})
+    effect, _ = versions.evaluate(
+        request, proposed, lambda _: None, None, None, {key("a")}, lambda _: ()
+    )
     assert [reason.code for reason in effect.reasons] == ["TransactionConflictException", "None"]
     assert [changed for changed, _, _ in effect.mutations] == [key("b")]
     assert effect.versions == [(key("b"), 5, 9)]
