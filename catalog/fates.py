@@ -20,6 +20,7 @@ from catalog.backups.verifications import VerificationRow
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from catalog.dax.rows import AttributeListRow, DaxConfiguration, DaxNodeRow, KeySchemaRow
 from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.erasures.strong_tables import ReceiptRow
 from catalog.identities.rows import (
     AccessKey,
     Founding,
@@ -134,6 +135,7 @@ FATES: Final[dict[type[Row], Fate]] = {
     ErasureRow: Fate("records of erasures", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     Quotas: Fate("quotas", _ROWS, _RESTORED, _KEPT, _UNTOUCHED),
     ProgressRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
+    ReceiptRow: Fate("internal state", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     # Identities
     User: Fate("users", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
     Group: Fate("groups", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),
@@ -210,7 +212,7 @@ IN_CONVERSION: Final[dict[type[Row], InConversion]] = {
             *(KeyUse, SignOuts, AuthModeRow, KeyringRow, KmsKey, KmsAlias, KmsGrant),
             *(KeyPermissionsRow, EncryptionRow, KeyHistoryRow),
             *(FunctionRow, VersionRow, VersionCounter, AliasRow, LayerRow, WorkerRow),
-            *(Quotas, DaxConfiguration, DaxNodeRow, AttributeListRow, ErasureRow),
+            *(Quotas, DaxConfiguration, DaxNodeRow, AttributeListRow, ErasureRow, ReceiptRow),
         ),
     }.items()
     for kind in kinds

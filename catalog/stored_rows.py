@@ -14,6 +14,7 @@ from catalog.backups.verifications import VERIFICATION_ROWS
 from catalog.cluster_backups.rows import CLUSTER_BACKUP_ROWS, RESTORE_ORDER_ROWS
 from catalog.dax.rows import DAX_ROWS
 from catalog.erasures.rows import ERASURE_ROWS, PROGRESS_ROWS
+from catalog.erasures.strong_tables import RECEIPT_ROWS
 from catalog.identities.rows import IDENTITY_ROWS
 from catalog.insight_rows import INSIGHTS_ROWS
 from catalog.kms.encryption_rows import ENCRYPTION_ROWS
@@ -74,6 +75,7 @@ ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     *DAX_ROWS,
     ERASURE_ROWS,
     PROGRESS_ROWS,
+    RECEIPT_ROWS,
 )
 """Every kind that this release knows. Stored rows of other kinds are skipped."""
 

@@ -4,5 +4,6 @@ Read `rows.py` first, then `sharing.py`: what a table's row has of them, for its
 `set_backs.py` has the rules for a region that is restored from an older copy.
 `relatives.py` finds the table that a request names, and the tables that have history in common with it.
 `coverage.py` says which of those can still bring erased items back.
+`strong_tables.py` has what the clusters of a table that is or was strong tell one another.
 `counts.py` has what an erasure would take, and the rules that refuse a key or a prefix.
 """

@@ -164,6 +164,10 @@ def _check_regions(
 
 def _check_is_at_rest(table: TableDescription) -> None:
     """Refuse a conversion while a job still changes the settings that the conversion copies."""
+    if table.erasing:
+        raise ResourceInUseError(
+            f"{IN_USE} Items of table {table.name} are being erased. See quorate erase --report."
+        )
     is_changing_key = table.encryption is not None and table.encryption.is_updating
     if table.status != "ACTIVE" or why_unsettled(table) or is_changing_key:
         raise ResourceInUseError(IN_USE)

@@ -21,12 +21,14 @@ class Past:
         record_key: Encrypts what other clusters record about these states. See `past_of`.
         until_us: The last of those times.
         is_ancestor: Whether that table may have lived on after then, apart from the one that has this value.
+        cluster: If the table was ever strong, the region that can read these states, or `stretch`.
     """
 
     uuid: str
     record_key: bytes = field(repr=False)
     until_us: int = 0
     is_ancestor: bool = False
+    cluster: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -191,8 +191,9 @@ def _relative_line(relative: admin_pb2.ErasureRelative) -> str:
                 "It has later backups than the restored one: erase in that cluster, or delete them"
             )
     else:
-        what = f"the {'deleted ' * relative.is_deleted}{relative.kind} {relative.name}"
-        step = f"Erase from {table_id if relative.is_deleted else relative.name} too"
+        where = relative.region and f" in {relative.region}"
+        what = f"the {'deleted ' * relative.is_deleted}{relative.kind} {relative.name}{where}"
+        step = f"Erase from {table_id if relative.is_deleted else relative.name}{where} too"
     return printable(f"NOT COVERED: {what} can bring the items back. {step}.")
 
 

@@ -309,15 +309,17 @@ class RestoreJobs:
             staging = self._stretch_staging()
             staged = await staging.fill(row, table)
             pages, left_out = staging.items(table, staged.table_id, ALL_KEYS), staged.left_out
-        losses = list(row.losses)
+        losses, has_deleted = list(row.losses), False
         async for page in pages:
             kept, gone = await sorted_out(page, erased, row.moment, at_us, losses.append)
             if gone:
+                has_deleted = True
                 await self._loads.delete(table, await asyncio.to_thread(_rekeyed, table, gone))
             item_count += len(kept)
             left_out += len(gone)
             size_bytes += sum(item.size for item in kept)
-        await self._loads.wait_out()  # a late deletion must not meet a client's write
+        if has_deleted:
+            await self._loads.wait_out()  # a late deletion must not meet a client's write
         args = {**job.args, _ERASURES: len(erased.rows)}
         following = replace(job, args=args, version=job.version + 1)
         counted = replace(

@@ -71,6 +71,28 @@ def last_rewrite_us(state: ProgressRow, lingers_s: float, now_us: int) -> int:
     return ends_us if is_last else ends_us + int(lingers_s * 1_000_000) + DELAY_US + 2 * LATE_US
 
 
+async def check_applied(
+    nodes: StorageNodes, rows: list[NodeRow], table_ids: set[int], indexes: dict[int, int]
+) -> None:
+    """Raise `NotYet` until all replicas of some tables have applied as much as any had at the first call.
+
+    The caller keeps `indexes`, which begins empty.
+    """
+    reports = await fetch_statuses(nodes, rows, afresh=True)
+    applied = []
+    for row in rows:
+        if isinstance(report := reports[row.node_id], str):
+            raise NotYet(f"storage node {row.name} does not answer")
+        applied += [
+            (each.applied_index, each.partition.group, row.name)
+            for each in report.replicas
+            if each.partition.table_id in table_ids
+        ]
+    for index, group, name in sorted(applied, reverse=True):
+        if index < indexes.setdefault(group, index):
+            raise NotYet(f"storage node {name} has not applied the deletions")
+
+
 @dataclass(slots=True)
 class _Purge:
     """One rewrite of a table's files, which is to begin after its deletions. A later admin begins another.
@@ -99,28 +121,11 @@ class _Purge:
         """
         rows = disks_of(view)
         if not self.has_begun:
-            await self._check_applied(nodes, rows, table_ids)
+            await check_applied(nodes, rows, table_ids, self.indexes)
             self.has_begun = True
         asked = (self._ask(nodes, row, each) for row in rows for each in sorted(table_ids))
         if reasons := dict.fromkeys(filter(None, await asyncio.gather(*asked))):
             raise NotYet("; ".join(reasons))
-
-    async def _check_applied(
-        self, nodes: StorageNodes, rows: list[NodeRow], table_ids: set[int]
-    ) -> None:
-        reports = await fetch_statuses(nodes, rows, afresh=True)
-        applied = []
-        for row in rows:
-            if isinstance(report := reports[row.node_id], str):
-                raise NotYet(f"storage node {row.name} does not answer")
-            applied += [
-                (each.applied_index, each.partition.group, row.name)
-                for each in report.replicas
-                if each.partition.table_id in table_ids
-            ]
-        for index, group, name in sorted(applied, reverse=True):
-            if index < self.indexes.setdefault(group, index):
-                raise NotYet(f"storage node {name} has not applied the deletions")
 
     async def _ask(self, nodes: StorageNodes, row: NodeRow, table_id: int) -> str:
         try:

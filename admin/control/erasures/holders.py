@@ -8,9 +8,10 @@ from typing import NamedTuple
 
 from admin.control.backups.erasures.holders import Holder
 from admin.control.erasures.disks import Retentions, last_rewrite_us
-from catalog.erasures.rows import ErasureRow, ProgressRow
+from catalog.erasures.rows import ErasureRow, ProgressRow, is_of
 from catalog.erasures.set_backs import is_unheard
 from catalog.erasures.sharing import other_regions, region_states, unconfirmed_regions
+from catalog.erasures.strong_tables import is_copy
 from catalog.global_tables.watching import Settings
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from catalog.triggers.rows import DestinationRow, MappingRow
@@ -44,7 +45,10 @@ class LiveHolders:
         found = [*self._readers(row.table_name, at_ms), *self._requests(at_ms)]
         if (table := self._view.tables.get(row.table_name)) is not None:
             found += self._regions(table, row, progress, at_ms)
-        for region in row.regions:
+            if table.is_remote and is_of(row, table) and self._view.table_groups(table.table_id):
+                name = "what it left here when it became strong, until its stream of that time ends"
+                found.append(ErasureHolder(kind="partitions", name=name))
+        for region in () if is_copy(row, self._region) else row.regions:
             if region != self._region and (table is None or region not in other_regions(table)):
                 name = f"{region} has left the table, and may not have heard of the erasure"
                 found.append(ErasureHolder(kind="region", name=name))

@@ -8,6 +8,7 @@ from zlib_ng.zlib_ng import crc32
 
 from catalog.dax.rows import CONFIGURATION, DaxCluster, DaxConfiguration, DaxNodeRow
 from catalog.erasures.rows import ProgressRow
+from catalog.erasures.strong_tables import ReceiptRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ResourceNotFoundError
 from router.access.authorisation import is_checked
@@ -58,6 +59,13 @@ class Node:
         self.peers = Peers(catalog, self.cache, services.now, row)
         self.task = asyncio.create_task(self.peers.run())
         catalog.subscribe(self._handle_changes)
+        if services.stretch is not None:
+            services.stretch.catalog.watch(ReceiptRow, self._handle_receipt)
+
+    def _handle_receipt(self, old: ReceiptRow | None, new: ReceiptRow | None) -> None:
+        """Forget a strong table's erased items once they are deleted, and again once no replica has them."""
+        if new is not None and (old is None or old.waits_for != new.waits_for):
+            self.cache.clear()
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
         for change in changes:

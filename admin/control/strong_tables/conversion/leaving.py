@@ -24,6 +24,8 @@ from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
 from admin.control.strong_tables.conversion.retiring import close_partitions
 from admin.control.tables.partitions import PartitionLifecycle, placing_args
+from catalog.cluster_version import Version
+from catalog.erasures.strong_tables import with_left_lineage
 from catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
 from catalog.rows import JobRow
 from catalog.strong_tables.conversions import (
@@ -143,9 +145,10 @@ class LeavingJobs:
                 return handover.job
             stretch = _source(loaded, self._stretch.view.tables.get(target.name))
             now_ms = self._around.now_ms()
-            left, streams = await hand_over_stream(
-                self._around, left_target_row(loaded, stretch, now_ms), stretch, now_ms
-            )
+            left = left_target_row(loaded, stretch, now_ms)
+            if self._catalog.view.is_at_least(Version.RC3):
+                left = with_left_lineage(left, stretch, self._around.regional.name)
+            left, streams = await hand_over_stream(self._around, left, stretch, now_ms)
             writes = [*self._around.with_rules(left), *streams]
             try:
                 return await self._around.advance(handover.job, Step.CLOSE, writes)

@@ -9,7 +9,6 @@ from catalog.erasures.rows import ErasureRow, ProgressRow
 from catalog.erasures.sharing import RULE_KEYS_MAX, has_room, rule_of, with_erasures
 from catalog.regions import Replication, TableReplica, region_number
 from catalog.stored_rows import parse_row, row_item
-from catalog.stretch import StrongTable
 from catalog.strong_tables.conversions import why_unsettled
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.erased_keys import KEYS_MAX, erased_keys, requested_keys
@@ -48,7 +47,6 @@ def test_each_region_has_its_own_cut_and_one_without_is_only_hidden():
 def test_erasures_and_conversions_exclude_each_other():
     assert why_not_erasable(TABLE) == why_unsettled(TABLE) == ""
     assert "being converted" in why_not_erasable(replace(TABLE, converts_to=8))
-    assert "strong table" in why_not_erasable(replace(TABLE, strong=StrongTable("g", HERE, ())))
     erasing = with_records(TABLE, [record()])
     assert "being erased" in why_unsettled(erasing)
     assert parse_row(row_item(erasing)) == erasing

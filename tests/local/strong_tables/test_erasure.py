@@ -1,0 +1,320 @@
+"""`quorate erase` for tables that are or were strong. Only Scans, restores and exports say what is left."""
+
+import asyncio
+import io
+import json
+import time
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import cache
+from unittest import mock
+
+import grpc
+import pytest
+
+from admin.admin_api import AdminServer
+from admin.control.conversions import handover
+from admin.control.erasures.eraser import Eraser
+from admin.control.erasures.strong_tables import Courier
+from admin.control.strong_tables.conversion import entering, leaving
+from catalog.cluster_version import Version
+from cli.connecting.connection import AdminTarget
+from cli.erasing.running import erase
+from cli.main import build_parser
+from cli.operating.partitions import Failed
+from tests.local.backups.bucket_jobs import lines_under, recoverable
+from tests.local.database import INDEX, STREAM, Refused, on_loop
+from tests.local.strong_tables.in_process import make_strong, three_regions
+from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD, strong_request
+from tests.support.waiting import until
+
+GONE, KEPT = ["t1#a", "t1#b"], ["t10#a", "t2#a"]
+PREFIX = "--partition-key-prefix=t1#"
+_parser = cache(build_parser)
+
+
+class Installation:
+    """Three regions with the table `items`, and what an operator does with them."""
+
+    def __init__(self, db, targets):
+        self.db, self._targets, self._names = db, targets, iter(range(1000))
+
+    def admin(self, region):
+        return self.db._instance.regions[region].admin
+
+    async def erase(self, region, *arguments, wait_s=30):
+        """Return the exit code, and the report on the last erasure."""
+        out = io.StringIO()
+        words = "erase", "items", *arguments, "--json", f"--timeout={wait_s}"
+        flags = _parser().parse_args(words)
+        code = await asyncio.to_thread(erase, self._targets[region], flags, out, io.StringIO())
+        return code, json.loads(out.getvalue())["erasures"][-1]
+
+    async def make_regional(self, region):
+        others = [{"Delete": {"RegionName": each}} for each in REGIONS if each != region]
+        await self.db.on_table("UpdateTable", region, ReplicaUpdates=others)
+        views = self.db.stretch.admin.catalog.view, self.admin(region).catalog.view
+        await until(lambda: "items" not in views[0].tables and not any(e.jobs for e in views))
+
+    async def back_up(self, region, name):
+        made = await self.db.on_table("CreateBackup", region, BackupName=name)
+        arn = made["BackupDetails"]["BackupArn"]
+
+        async def is_available():
+            shown = await self.db.call("DescribeBackup", region, BackupArn=arn)
+            return shown["BackupDescription"]["BackupDetails"]["BackupStatus"] == "AVAILABLE"
+
+        await until(is_available)
+        return arn
+
+    async def recover(self, region):
+        switch = {"PointInTimeRecoveryEnabled": True}
+        await self.db.on_table(
+            "UpdateContinuousBackups", region, PointInTimeRecoverySpecification=switch
+        )
+
+    async def moment(self, region):
+        """Return a time in the window that opens next, or has just opened."""
+        await asyncio.sleep(0.005)  # times to restore are whole milliseconds
+        since = self.admin(region).catalog.view.tables["items"].converted_ms or 0
+
+        async def is_open():
+            shown = await self.db.on_table("DescribeContinuousBackups", region)
+            times = shown["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+            return time.time() > times["EarliestRestorableDateTime"] >= since / 1000 - 0.05
+
+        await until(is_open)
+        at = time.time() + 0.001
+        await asyncio.sleep(0.005)
+        return at
+
+    async def restored(self, region, source, *, keeps=False):
+        """Return the keys in a backup, or at a time."""
+        name, call = f"copy{next(self._names)}", self.db.call
+        if isinstance(source, str):
+            members = {"BackupArn": source, "SSESpecificationOverride": {"Enabled": False}}
+            await call("RestoreTableFromBackup", region, TargetTableName=name, **members)
+        else:
+            members = {"SourceTableName": "items", "RestoreDateTime": source}
+            await call("RestoreTableToPointInTime", region, TargetTableName=name, **members)
+        view = self.admin(region).catalog.view
+        await until(lambda: name in view.tables and view.tables[name].status == "ACTIVE")
+        items = (await call("Scan", region, TableName=name))["Items"]
+        if not keeps:
+            await call("DeleteTable", region, TableName=name)
+            await until(lambda: name not in view.tables)
+        return sorted(item["pk"]["S"] for item in items)
+
+    async def exported(self, region, at):
+        name = f"out{next(self._names)}"
+        bucket, arn = (
+            self.db.buckets.make(name),
+            f"arn:aws:dynamodb:{region}:000000000000:table/items",
+        )
+        begun = await self.db.call(
+            "ExportTableToPointInTime", region, TableArn=arn, S3Bucket=name, ExportTime=at
+        )
+
+        async def status():
+            export = begun["ExportDescription"]["ExportArn"]
+            shown = await self.db.call("DescribeExport", region, ExportArn=export)
+            return shown["ExportDescription"]["ExportStatus"].replace("IN_PROGRESS", "")
+
+        assert await until(status) == "COMPLETED"
+        return sorted(line["Item"]["pk"]["S"] for line in lines_under(bucket, "/data/"))
+
+
+@asynccontextmanager
+async def filled(**members):
+    async with three_regions() as db, AsyncExitStack() as stack:
+        targets = {}
+        for name, region in db._instance.regions.items():
+            server = AdminServer(region.admin.api, grpc.aio.server())
+            targets[name] = AdminTarget(f"127.0.0.1:{await server.start('127.0.0.1:0')}")
+            stack.push_async_callback(server.stop, 0)
+        await recoverable(db, **members)
+        for key in GONE + KEPT:
+            await db.put(key, g={"S": key})
+        yield Installation(db, targets)
+
+
+def backups_in(report):
+    """Return the name of each backup among the holders, with the cluster if it is another one."""
+    names = (each["name"] for each in report["holders"] if each["kind"] == "backup")
+    return {(name.partition(" ")[0], name.partition(", in ")[2]) for name in names}
+
+
+def convert_as_rc2(monkeypatch):
+    monkeypatch.setattr(entering, "with_entered_lineage", lambda row, *_: row)
+    monkeypatch.setattr(leaving, "with_left_lineage", lambda row, *_: row)
+
+
+@pytest.mark.parametrize("is_from_rc2", [False, True])
+@on_loop
+async def test_a_strong_tables_items_come_from_nowhere(monkeypatch, is_from_rc2):
+    if is_from_rc2:
+        convert_as_rc2(monkeypatch)
+    async with filled(**INDEX, **STREAM) as all_:
+        db = all_.db
+        regional_time, regional = await all_.moment(HERE), await all_.back_up(HERE, "regional")
+        await make_strong(db)
+        await all_.recover(THIRD)
+        strong_time, strong = await all_.moment(HERE), await all_.back_up(THIRD, "strong")
+        assert await all_.restored(THERE, regional) == GONE + KEPT
+
+        with pytest.raises(Failed, match=r"matches 2 items.*--max-items 2"):
+            await all_.erase(THERE, PREFIX, "--max-items=1")
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2")
+        assert (code, report["deleted"], report["left"]) == (0, 2, 0), report
+        assert backups_in(report) == {("regional", HERE), ("strong", "the stretch cluster")}
+        assert "partitions" in {each["kind"] for each in report["holders"]}
+
+        for region in REGIONS:
+            assert await db.keys(region) == await db.keys(region, IndexName="byg") == KEPT
+            assert await all_.restored(region, regional) == KEPT
+            assert await all_.restored(region, strong.replace(THIRD, region)) == KEPT
+        for region, at in ((HERE, regional_time), (HERE, strong_time), (THIRD, strong_time)):
+            assert await all_.restored(region, at) == await all_.exported(region, at) == KEPT
+
+        assert (await all_.erase(HERE, PREFIX, "--yes"))[0] == 0
+        await db.call("DeleteBackup", BackupArn=regional)
+
+        async def holding():
+            return backups_in((await all_.erase(THIRD, "--report"))[1])
+
+        await until(lambda: _equals(holding(), {("strong", "the stretch cluster")}))
+
+        # The key may be used again, also once the table is back in its retired partitions.
+        await db.put(GONE[0], THIRD)
+        later = await all_.back_up(HERE, "later")
+        await all_.make_regional(HERE)
+        again = [GONE[0], *KEPT]
+        assert await db.keys() == await all_.restored(HERE, later) == again
+        assert await all_.restored(HERE, await all_.back_up(HERE, "last")) == again
+        code, report = await all_.erase(HERE, "--report")
+        assert (code, report["left"], report["written_later"]) == (0, 0, 1)
+
+
+async def _equals(found, wanted):
+    return await found == wanted
+
+
+@pytest.mark.parametrize("is_from_rc2", [False, True])
+@on_loop
+async def test_a_table_that_was_strong_is_erased_from_all_its_pasts(monkeypatch, is_from_rc2):
+    if is_from_rc2:
+        convert_as_rc2(monkeypatch)
+    async with filled() as all_:
+        db = all_.db
+        regional = await all_.back_up(HERE, "regional")
+        await make_strong(db)
+        await all_.recover(THERE)
+        strong_time, strong = await all_.moment(HERE), await all_.back_up(THIRD, "strong")
+        await all_.make_regional(THERE)
+        assert await all_.exported(THERE, strong_time) == GONE + KEPT
+
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2")
+        assert (code, report["deleted"]) == (0, 2), report
+        assert backups_in(report) == {("regional", HERE), ("strong", "the stretch cluster")}
+        for is_strong_again in (False, True):
+            if is_strong_again:
+                await db.put(GONE[0], THERE)
+                await make_strong(db, source=THERE)
+            assert await all_.exported(THERE, strong_time) == KEPT
+            for region in REGIONS:
+                assert await all_.restored(region, regional) == KEPT
+                assert await all_.restored(region, strong.replace(THIRD, region)) == KEPT
+        later = await all_.back_up(HERE, "later")
+        assert await db.keys() == await all_.restored(HERE, later) == [GONE[0], *KEPT]
+
+
+@on_loop
+async def test_the_witness_keeps_its_own_table_of_that_name():
+    async with filled() as all_:
+        db = all_.db
+        await make_strong(db, witness=True)
+        definition = {
+            "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+            "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+        }
+        await db.on_table("CreateTable", THIRD, BillingMode="PAY_PER_REQUEST", **definition)
+        await db.put(GONE[0], THIRD)
+        own = await all_.back_up(THIRD, "own")
+        code, report = await all_.erase(HERE, PREFIX, "--max-items=2")
+        assert (code, backups_in(report)) == (0, set())
+        await all_.admin(THIRD).reconcile_now()
+        assert await db.keys(THIRD) == await all_.restored(THIRD, own) == [GONE[0]]
+        with pytest.raises(Failed, match="it has no erasure"):
+            await all_.erase(THIRD, "--report")
+
+
+@pytest.mark.parametrize(("is_strong", "away"), [(True, HERE), (False, HERE), (False, "stretch")])
+@on_loop
+async def test_a_cluster_that_has_not_learnt_the_record_is_named(monkeypatch, is_strong, away):
+    reconcile, idle = Courier.reconcile, {away}
+
+    async def unless_idle(courier):
+        if courier._context.region in idle:
+            return courier.schedule.run_again()
+        return await reconcile(courier)
+
+    monkeypatch.setattr(Courier, "reconcile", unless_idle)
+    async with filled() as all_:
+        regional = await all_.back_up(HERE, "regional")
+        await make_strong(all_.db)
+        if not is_strong:
+            await all_.make_regional(THERE)
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2", wait_s=2)
+        assert (code, report["left"]) == (4, 0), report
+        assert away in report["waits_for"]
+        idle.clear()
+
+        async def code():
+            return (await all_.erase(THERE, "--report"))[0]
+
+        await until(lambda: _equals(code(), 0))
+        assert await all_.restored(HERE, regional) == KEPT
+
+
+@pytest.mark.parametrize("is_strong", [False, True])
+@on_loop
+async def test_an_erasure_and_a_conversion_refuse_each_other(is_strong):
+    async with filled() as all_:
+        db, request = all_.db, strong_request("items")
+        if is_strong:
+            await make_strong(db)
+            others = [{"Delete": {"RegionName": each}} for each in (THERE, THIRD)]
+            request = {"TableName": "items", "ReplicaUpdates": others}
+
+        async def takes_no_step(eraser):
+            eraser.schedule.run_again()
+
+        with mock.patch.object(Eraser, "reconcile", takes_no_step):
+            assert (await all_.erase(HERE, PREFIX, "--max-items=2", wait_s=0.5))[0] == 1
+            with pytest.raises(Refused, match=r"ResourceInUse.*are being erased"):
+                await db.call("UpdateTable", **request)
+        assert (await all_.erase(HERE, PREFIX, "--max-items=2"))[0] == 0
+
+        with mock.patch.object(handover, "why_fence_must_wait", return_value="the test holds it"):
+            await db.call("UpdateTable", **request)
+            with pytest.raises(Failed, match="changing its MultiRegionConsistency"):
+                await all_.erase(HERE, f"--partition-key={KEPT[0]}", "--max-items=1")
+        assert await db.keys(ConsistentRead=True) == KEPT
+
+
+@pytest.mark.parametrize("is_strong", [False, True])
+@on_loop
+async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, is_strong):
+    async with filled() as all_:
+        await make_strong(all_.db)
+        if not is_strong:
+            await all_.make_regional(HERE)
+        view = all_.admin(HERE).stretch.catalog.view
+        real = type(view).is_at_least
+        monkeypatch.setattr(
+            type(view),
+            "is_at_least",
+            lambda asked, version: version < Version.RC3 if asked is view else real(asked, version),
+        )
+        with pytest.raises(Failed, match="the stretch cluster needs the cluster version"):
+            await all_.erase(HERE, PREFIX, "--max-items=2")
+        assert await all_.db.keys() == GONE + KEPT
