@@ -164,11 +164,13 @@ async def store_prefixes(store: ObjectStore, region: str = "") -> list[str]:
     return [f"{each}/{name}" for each in regions for name in await store.folders(f"{each}/")]
 
 
-async def backups(store: ObjectStore, prefix: str) -> list[BackupManifest]:
-    """A cluster's backups, the oldest first, without the pieces of their plans. Damaged ones are logged."""
+async def backups(
+    store: ObjectStore, prefix: str, on_damage: OnDamage = log_damage
+) -> list[BackupManifest]:
+    """A cluster's backups, the oldest first, without the pieces of their plans."""
     found = []
     async for each in store.objects(f"{prefix}/backups/"):
-        manifest = await _read_if_whole(store, each.key, BackupManifest, log_damage)
+        manifest = await _read_if_whole(store, each.key, BackupManifest, on_damage)
         if manifest is not None:
             manifest.plan.pieces.clear()
             found.append(manifest)

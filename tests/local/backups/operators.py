@@ -15,6 +15,7 @@ from admin.admin_api import AdminServer
 from catalog.tables.system_tables import users_tables
 from cli.backups.running import run
 from cli.connecting.connection import AdminTarget
+from cli.erasing.running import erase
 from cli.main import build_parser
 from runtime.access.identities import Identities
 from tests.local.database import HERE, started
@@ -58,7 +59,8 @@ class Operated:
     async def quorate(self, *arguments):
         out, err, flags = io.StringIO(), io.StringIO(), _parser().parse_args(arguments)
         loop = asyncio.get_running_loop()
-        code = await loop.run_in_executor(self._thread, run, self._target, flags, out, err)
+        command = erase if arguments[0] == "erase" else run
+        code = await loop.run_in_executor(self._thread, command, self._target, flags, out, err)
         await self.database.router(HERE).catalog.catch_up()
         return Ran(code, out.getvalue(), err.getvalue())
 

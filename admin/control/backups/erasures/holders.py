@@ -193,7 +193,11 @@ class Holders:
         prefix, damage = ancestor.store_prefix, list[str]()
         try:
             store = self._prefix.store
-            times = [e.plan.at_us for e in await backups(store, prefix) if is_it(e.row.table)]
+            times = [
+                e.plan.at_us
+                for e in await backups(store, prefix, damage.append)
+                if is_it(e.row.table)
+            ]
             for each in await archives(store, prefix, damage.append, ancestor.name):
                 times += [w.latest_us for w in each.row.windows if is_it(each.table)]
         except StoreError:
