@@ -22,7 +22,7 @@ from runtime.process.access import READ_ONLY
 from tests.conformance.tables import create_request
 from tests.local.backups.bucket_jobs import export, recoverable, settle
 from tests.local.backups.operators import operated
-from tests.local.backups.test_archives import a_moment, passes_until
+from tests.local.backups.test_archives import passes_until
 from tests.local.backups.test_key_conversions import convert, plain_and_recoverable
 from tests.local.database import on_loop
 
@@ -226,18 +226,16 @@ async def test_an_ancestors_times_are_covered_under_each_of_its_table_ids(tmp_pa
         db = old.database
         await plain_and_recoverable(db)
         await old.put("items", *ALL)
-        before = await a_moment(db)
-        await old.put("items", *KEPT)
-        await old.done("backup", "plain")
+        await old.done("backup", "first")
+        at_ms = (await old.done("backup", "plain"))["at_ms"] - 1
         await convert(db)
         await old.done("backup", "converted")
         ancestor = f"--ancestor={uuid_of(old, 'items')}"
     async with operated(tmp_path) as new:
-        await new.database.advance(db.now() - new.database.now() + 1)
         await from_cluster(new, old, "converted", "items")
         await erase(new, "items", *ADA, ancestor)
         assert await from_cluster(new, old, "plain", "plain") == (KEPT, 2)
-        cluster, at = old.store_prefix.partition("/")[2], time_text(int(before * 1000))
+        cluster, at = old.store_prefix.partition("/")[2], time_text(at_ms)
         await new.done("restore", "--from", cluster, "--time", at, "--table=items", "--to=past")
         assert await new.keys("past") == KEPT
 
