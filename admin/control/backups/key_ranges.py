@@ -144,12 +144,9 @@ class Written(NamedTuple):
 
     def args(self) -> dict[str, str]:
         """Return the job's arguments for it."""
-        counts = (f"{each.start.hex()}:{each.left_out}" for each in self.others if each.left_out)
-        return {
-            "after": self.first.last_key.hex(),
-            "spans_1": ",".join(map(_text, self.others)),
-            "left_out": ",".join(counts),
-        }
+        args = {"after": self.first.last_key.hex(), "spans_1": ",".join(map(_text, self.others))}
+        counts = [f"{each.start.hex()}:{each.left_out}" for each in self.others if each.left_out]
+        return args | {"left_out": ",".join(counts)} if counts else args
 
     def plus(self, span: Span) -> "Written":
         """Return it with a further span, which lies in a gap."""

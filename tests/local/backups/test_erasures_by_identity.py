@@ -226,8 +226,9 @@ async def test_an_ancestors_times_are_covered_under_each_of_its_table_ids(tmp_pa
         db = old.database
         await plain_and_recoverable(db)
         await old.put("items", *ALL)
-        await old.done("backup", "first")
-        at_ms = (await old.done("backup", "plain"))["at_ms"] - 1
+        at_ms = (await old.done("backup", "plain"))["at_ms"] + 1
+        await old.put("items", *KEPT, changed={"BOOL": True})
+        await old.done("backup", "changed")
         await convert(db)
         await old.done("backup", "converted")
         ancestor = f"--ancestor={uuid_of(old, 'items')}"

@@ -38,6 +38,7 @@ from tests.unit.admin.moves import test_recovery_plan as recovery
 
 OWN_TO_A_CLUSTER = {
     *("version", "rules_version", "generation", "transition", "table_id", "uuid", "table_uuid"),
+    "lineage",
     *("uid", "is_unbounded", "label", "last_stream_label", "archive", "windows", "feed_label"),
     *(
         "zip_id",

@@ -10,7 +10,13 @@ from datamodel.items.erased_keys import erased_keys
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.archive_messages import Archived
-from runtime.archive.erasure_records import NAMED_VERSION, RecordReader, erasure_key, write_erasure
+from runtime.archive.erasure_records import (
+    NAMED_VERSION,
+    READS_AT_ONCE,
+    RecordReader,
+    erasure_key,
+    write_erasure,
+)
 from runtime.archive.erasures import Erased, merged
 from runtime.archive.formats import ArchivedItem, Damaged
 from runtime.archive.reading import Difference
@@ -90,3 +96,23 @@ def test_a_base_copy_is_due_once_the_deletions_are_archived(
 ):
     archived = Archived("w", closed_us=closed_us, base_us=base_us, changed_bytes=changed_bytes)
     assert is_due(archived, 0, 100) == expected
+
+
+def test_a_reader_reads_no_record_twice_and_none_that_it_is_given(monkeypatch):
+    async def play():
+        store, reader, read = MemoryStore(), RecordReader(), []
+        rows = [replace(ROW, erasure_id=f"e{n}", at_us=100 + n) for n in range(READS_AT_ONCE + 2)]
+        for row in rows:
+            await write_erasure(store, "r/c", row, NAMED_VERSION)
+        get = store.get
+        monkeypatch.setattr(store, "get", lambda key: read.append(key) or get(key))
+        assert (await reader.named(store, "r/c", "orders", 0, rows), read) == ([], [])
+        for _ in range(2):
+            assert await reader.named(store, "r/c", "orders", 0) == rows
+        assert len(read) == len(rows)
+        # Only a record that is known to cover the moment can fail its reader.
+        store.content[erasure_key("r/c", rows[0])] = b"damaged"
+        found = await RecordReader().named(store, "r/c", "orders", 102, with_earlier=True)
+        assert found == rows[1:]
+
+    asyncio.run(play())

@@ -37,6 +37,9 @@ def test_the_stored_form():
         (Span(b"\4", b"\6\0", b"\6", 2, 30), Span(b"\10", b"\11")),
     )
     assert written.args() == args
+    counted = Written.stored(args | {"left_out": "08:3"}, 1, 10, 2)
+    assert [each.left_out for each in (counted.first, *counted.others)] == [2, 0, 3]
+    assert counted.args() == args | {"left_out": "08:3"}
     gaps = [(b"\1\0", b"\2"), (b"\2", b"\4"), (b"\6\0", b"\10"), (b"\11", None)]
     assert written.missing([b"", b"\2", b"\4", b"\10"]) == gaps
 
@@ -69,6 +72,6 @@ def test_admins_of_both_releases_in_turns_count_every_item_once(seed):
                 written, at = written.plus(Span.of(at, page)), page[-1].key + b"\0"
             if page == within(keys) and keys.end is not None and at < keys.end:
                 written = written.plus(Span(at, keys.end))
-        args, counts = written.args(), written.first[3:]
+        args, counts = written.args(), written.first[3:5]
     assert table == {item.key for item in ITEMS}
     assert (counts, args["spans_1"]) == ((len(ITEMS), sum(item.size for item in ITEMS)), "")
