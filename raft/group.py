@@ -442,7 +442,10 @@ class Settings:
     clock_drift_margin: float = 0.2
     # By `Environment.now`, when the log's earlier process had certainly ended; None: when the host is made.
     alone_since: float | None = None
+    # An append has this size, exceeded by at most one entry.
     append_bytes_max: int = 8 << 20
+    # One change of the largest item takes 39 MB. A frame of 64 MiB holds this, an append and a turn's others.
+    payload_bytes_max: int = 44 << 20
     # How long a commit, or an entry that `pacing.py` has deferred, waits for a further append to go with.
     commit_notice_s: float = 0.005
     log_segment_bytes: int = 32 << 20

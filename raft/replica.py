@@ -217,8 +217,8 @@ class Replica:
 
     @property
     def payload_bytes_max(self) -> int:
-        """The largest payload: with its type byte it must stay below the size of one append."""
-        return self._host.settings.append_bytes_max - 2
+        """The largest payload. A larger one might not fit into a frame."""
+        return self._host.settings.payload_bytes_max
 
     @property
     def accepts_proposals(self) -> bool:

@@ -153,9 +153,14 @@ class Call:
         """The latest end of any wait in the router. It leaves time for the execution."""
         return self.started + max(self._allowed_s - REQUEST_TIMEOUT_S, self._allowed_s / 2)
 
+    @property
+    def last_deadline(self) -> float:
+        """The time by which even a request with much to do must be answered."""
+        return self.started + self._allowed_s
+
     def resume(self) -> None:
         """Start the timeout of the execution after a wait in the router, within the request's one deadline."""
-        self.deadline = min(self.services.now() + REQUEST_TIMEOUT_S, self.started + self._allowed_s)
+        self.deadline = min(self.services.now() + REQUEST_TIMEOUT_S, self.last_deadline)
 
     # --- the reply ---
 

@@ -13,7 +13,10 @@ It is below the 30 s that the least patient SDK waits by default, so that SDKs r
 WAIT_S_MAX: Final = 15.0
 """The part of that time for which a request may wait in a queue, or for memory."""
 REQUEST_TIMEOUT_S: Final = 5.0
-"""The part of that time in which storage nodes may be asked. It is longer than an election takes."""
+"""The part of that time in which storage nodes may be asked. It is longer than an election takes.
+
+A transaction that is too large for one log entry gets the whole time.
+"""
 RETRY_AFTER_S: Final = 1.0
 """The pause that a 503 asks of SDKs. Without it they use up their four attempts within 0.2 s."""
 

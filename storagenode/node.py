@@ -225,6 +225,7 @@ class Node:
             self._is_led,
             self.changes,
             self.disk_waits,
+            cluster_version=lambda: peers.gate.version,
         )
         self.write_turns = self._context.write_turns
         self.failures = self._context.failures

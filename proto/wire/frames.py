@@ -21,7 +21,7 @@ from proto.wire.messages import Message
 
 FRAME_VERSION = 1
 HEADER = struct.Struct("<IIB")
-# Maximum size of a frame. Two full-size raft appends (`Settings.append_bytes_max`) fit.
+# Maximum size of a frame. The largest batch of Raft fits (`Settings.payload_bytes_max`).
 FRAME_BYTES_MAX = 64 << 20
 TURN_BYTES_MAX = 1 << 20
 

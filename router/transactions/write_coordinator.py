@@ -4,6 +4,7 @@
     one shared group      JOINT, and that is all; if the primary partition says APART, as for several
     several               PREPARE at all but the primary, DECIDE there, COMMIT at the others; the client is answered
                           when they have; FORGET follows. Whatever is in the way: CANCEL
+    too large an entry    as for several, with the primary partition as a participant too
 
 The token partition counts as one more. It is the first participant, so it is asked whatever the others say.
 
@@ -17,12 +18,14 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
+from catalog.cluster_version import Version
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,
     ServiceUnavailableError,
     error_for_code,
 )
+from proto.wire.large_actions import NEEDS_INTENT, compressed
 from proto.wire.messages import (
     ActionResult,
     Answer,
@@ -73,6 +76,8 @@ from router.transactions.write_parts import (
     TransactionIdentity,
     Unfit,
     gather,
+    is_large,
+    with_small_primary,
 )
 from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, Timeline, timed
@@ -102,6 +107,7 @@ class WriteTransaction:
         deadline: float,
         timeline: Timeline,
         on_end: Callable[[Ending], None],
+        last_deadline: float = 0.0,
     ) -> None:
         """Create the transaction. Call `start` next.
 
@@ -112,6 +118,7 @@ class WriteTransaction:
             deadline: On the router's clock.
             timeline: That of the client's request.
             on_end: Called once with the outcome.
+            last_deadline: A later deadline, for a transaction that takes several log entries.
         """
         self._services = services
         self._parts = list(parts)
@@ -119,7 +126,7 @@ class WriteTransaction:
         self._client = services.clients[self._cluster]
         self._token, self._digest = self._identity = identity
         self._cluster_without_token: Cluster | None = None
-        self._deadline = deadline
+        self._deadline, self._last_deadline = deadline, last_deadline
         self._timeline = timeline
         self._on_end = on_end
         self._attempts = 0
@@ -133,6 +140,7 @@ class WriteTransaction:
         )
         self._is_joint = False
         self._may_join = True
+        self._needs_intent = False
 
     def start(self) -> None:
         """Begin the transaction, or begin it anew."""
@@ -148,7 +156,11 @@ class WriteTransaction:
         if isinstance(members, Cancelled):
             self._on_end(members)
             return
-        self._members = members
+        if is_large(members) and self._cluster.catalog.view.is_at_least(Version.RC3):
+            self._note_large()
+            for member in members:
+                member.actions = list(map(compressed, member.actions))
+        self._members = with_small_primary(members) if self._needs_intent else members
         if self._token and not self._add_token_partition():
             return
         if len(self._members) == 1 and self._is_out:
@@ -170,6 +182,10 @@ class WriteTransaction:
         self._left = len(others)
         for member in others[:1] if self._is_in_order else others:
             self._prepare(member)
+
+    def _note_large(self) -> None:
+        self._needs_intent, self._may_join = True, False
+        self._deadline = max(self._deadline, self._last_deadline)
 
     def _add_token_partition(self) -> bool:
         """Make the token's partition a participant. False if something is asked first, whose answer goes on."""
@@ -426,6 +442,11 @@ class WriteTransaction:
         elif is_done:
             # Probe: a participant knows that a request was done, and its primary does not.
             self._cancel(partial(self._on_end, Repeated()))
+        elif not self._needs_intent and any(each.message == NEEDS_INTENT for each in reasons):
+            # As after any cancellation, no earlier copy of the decision can take effect.
+            self._note_large()
+            self._is_out = self._is_in_doubt = False
+            self._cancel(self._begin_anew)
         elif codes == {"None", _CONFLICT} and not self._is_in_order and with_items > 2:
             # Two that meet at several items may have stopped each other: in order of keys one of them gets through.
             # Probe: a transaction locks its partitions one after another.

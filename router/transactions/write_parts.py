@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
 from datamodel.errors import DynamoDBError, ValidationError
+from proto.wire.large_actions import STEP_BYTES, json_bytes
 from proto.wire.messages import Action, ActionResult, Answer, Reason, Written
 from router.routing.partition_map import TableEntry
 
@@ -96,6 +97,27 @@ class Member:
     def timestamp(self) -> int:
         """The time of its intent or its decision; 0 as long as none is known."""
         return self.answer.timestamp if isinstance(self.answer, Written) else 0
+
+
+def is_large(members: Sequence[Member]) -> bool:
+    """Return whether the actions of these partitions are too much JSON for one log entry."""
+    return sum(json_bytes(action) for each in members for action in each.actions) > STEP_BYTES
+
+
+def with_small_primary(members: Sequence[Member]) -> list[Member]:
+    """Leave the primary only the action of its smallest key. Its partition takes part again with the others.
+
+    The decision is one log entry, but a participant may commit in as many as it needs.
+    """
+    primary, *others = members
+    if len(primary.keys) == 1:
+        return list(members)
+    rest = Member(
+        primary.entry, primary.group, primary.places[:], primary.actions[:], primary.keys[:]
+    )
+    at = rest.keys.index(min(rest.keys))
+    taken = [rest.places.pop(at)], [rest.actions.pop(at)], [rest.keys.pop(at)]
+    return [Member(primary.entry, primary.group, *taken), *others, rest]
 
 
 def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:

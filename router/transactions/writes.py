@@ -190,7 +190,13 @@ class TransactedWrites:
             for entry, write in zip(entries, self._writes, strict=True)
         ]
         WriteTransaction(
-            services, parts, self._identity, call.deadline, call.context.timeline, self._ended
+            services,
+            parts,
+            self._identity,
+            call.deadline,
+            call.context.timeline,
+            self._ended,
+            call.last_deadline,
         ).start()
 
     def _make(self, write: TransactedWrite, opened: TableEntry, entry: TableEntry) -> Action:

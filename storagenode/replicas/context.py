@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from catalog.cluster_version import NEWEST
 from datamodel.limits import ITEM_COLLECTION_SIZE_BYTES_MAX
 from raft.group import Environment
 from storagenode.attention.changes import Changes
@@ -49,6 +50,7 @@ class ReplicaContext:
         write_turns: Keeps one table's writes from holding up those of others.
         failures: Logs and counts the requests that meet a bug.
         recovered_us: When `quorate recover` last gave up disks here. Intents from before may have been on those.
+        cluster_version: Returns the cluster version that the node's disk has.
     """
 
     environment: Environment
@@ -72,3 +74,4 @@ class ReplicaContext:
     write_turns: WriteTurns = field(default_factory=WriteTurns)
     failures: RequestFailures = field(default_factory=RequestFailures)
     recovered_us: int = 0
+    cluster_version: Callable[[], int] = lambda: NEWEST

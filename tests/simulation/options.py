@@ -11,6 +11,7 @@ SETTINGS = Settings(
     election_min_s=0.4,
     election_max_s=0.8,
     append_bytes_max=100,
+    payload_bytes_max=98,
     commit_notice_s=0.005,
     log_segment_bytes=6000,
     log_slack_entries=6,

@@ -16,6 +16,14 @@ from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_REGION, FeedBatch, LocalIndexRule
+from proto.wire.large_actions import (
+    NEEDS_INTENT,
+    STEP_BYTES,
+    compress,
+    decompressed,
+    is_compressed,
+    json_bytes,
+)
 from proto.wire.messages import CHECK, DELETE, PUT, Action, ActionResult, Reason, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
@@ -59,6 +67,11 @@ _LEFT_OVER: Final = Reason("ProvisionedThroughputExceededException")
 _RULES_CHANGED: Final = Refusal(
     "ValidationException", RULES_CHANGED, [Reason("ValidationException", RULES_CHANGED)]
 )
+_NEEDS_INTENT: Final = Refusal("ValidationException", NEEDS_INTENT, [])
+
+
+class _StepIsFull(Exception):
+    """A transaction's actions and their old items have more than `STEP_BYTES`."""
 
 
 class Evaluator:
@@ -68,12 +81,14 @@ class Evaluator:
         depends_on: Number of the newest proposal that the last evaluation rests on; 0 if all of that is applied.
         read_bytes: Bytes of records that all evaluations have read from the engine.
         bytes_max: What a write may take of a log entry that it has for itself.
+        takes_large: Whether all processes know `proto.wire.large_actions`.
         collections: The item collections that are near their limit.
     """
 
     __slots__ = (
         "_draft", "_engine_get", "_feed", "_overlay", "_proposals", "_splitting",
         "_transactions", "_versions", "_view", "bytes_max", "collections", "depends_on", "read_bytes",
+        "takes_large",
     )  # fmt: skip
 
     def __init__(
@@ -100,6 +115,7 @@ class Evaluator:
         self.depends_on = 0
         self.read_bytes = 0
         self.bytes_max = _NO_LIMIT
+        self.takes_large = False
         self._engine_get = engine_get
         self._view = view
         self._overlay = overlay
@@ -165,7 +181,7 @@ class Evaluator:
         if request.step is not None:
             how = self._evaluate_prepare if kind is write_kinds.PREPARE else self._evaluate_step
             if kind is write_kinds.JOINT:
-                how = self._evaluate_actions  # it is measured as a whole
+                how = self._evaluate_at_once  # it is measured as a whole
             effect, rests_on = transactions.evaluate(request, request.step, how)
             self.depends_on = max(self.depends_on, rests_on)
             return effect
@@ -192,7 +208,7 @@ class Evaluator:
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
         """Evaluate the part of a JOINT that lies in a partition other than its primary. Raises as `evaluate`."""
         self.depends_on = 0
-        effect, rests_on = self._transactions.check(part, step, self._evaluate_actions)
+        effect, rests_on = self._transactions.check(part, step, self._evaluate_at_once)
         if isinstance(effect, Effect) and effect.transaction:  # the part of a token's partition
             self._draft.has_parts = True
         self.depends_on = max(self.depends_on, rests_on)
@@ -208,24 +224,61 @@ class Evaluator:
             effect.results += [ActionResult(0, 0)] * left
         return effect
 
+    def _evaluate_at_once(
+        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
+    ) -> Effect | Refusal:
+        """Evaluate a transaction's actions, but give up before several fill the memory with their old items."""
+        if len(actions) == 1:
+            return self._evaluate_actions([decompressed(actions[0])], rules, is_decided)
+        if any(map(is_compressed, actions)):
+            return _NEEDS_INTENT
+        room = STEP_BYTES - sum(map(json_bytes, actions)) if self.takes_large else _NO_LIMIT
+        stored = self.stored if self._feed.erasing is None else self._stored_or_hidden
+
+        def read(key: bytes) -> Stored | None:
+            nonlocal room
+            if (old := stored(key)) is not None:
+                room -= len(old[0])
+            if room < 0:
+                raise _StepIsFull
+            return old
+
+        try:
+            return self._evaluate_actions(actions, rules, is_decided, read)
+        except _StepIsFull:
+            return _NEEDS_INTENT
+
     def _evaluate_prepare(
         self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
     ) -> Effect | Refusal:
-        """Evaluate a participant's actions, and refuse them unless each can be committed under any later rules.
-
-        A stream or an index that is added before the commit can put the whole old item into the entry.
-        """
-
-        def fits(some: Sequence[Action], effect: Effect | Refusal) -> bool:
+        """Evaluate a participant's actions, and refuse them unless each can be committed under any later rules."""
+        effect = self._evaluate_at_once(actions, rules, is_decided)
+        if effect is not _NEEDS_INTENT and self._fits_later(actions, effect):
+            return effect
+        # One action at a time, so that only one old item is in memory. An intent needs just the new ones.
+        intent, reasons = Effect(), []
+        for action in actions:
+            effect = self._evaluate_actions([decompressed(action)], rules, False)
+            if not self._fits_later([action], effect):
+                return TOO_LARGE
             if isinstance(effect, Refusal):
-                return True
-            old_items = (self.stored(each.key) for each in some if each.is_change)
-            size = _LATER_BYTES + sum(len(old[0]) for old in old_items if old is not None)
-            return size + entry_bytes(replace(effect, changes=[])) <= self.bytes_max
+                reasons += effect.reasons
+                continue
+            reasons.append(NO_FAILURE)
+            intent.results += effect.results
+            for key, body, size in effect.mutations[:1]:  # the others belong to local indexes
+                kept = compress(body) if body and self.takes_large else body
+                intent.mutations.append((key, kept, size))
+        is_refused = len(intent.results) < len(actions)
+        return Refusal("TransactionCanceledException", "", reasons) if is_refused else intent
 
-        effect = self._evaluate_actions(actions, rules, is_decided)
-        alone = (fits([each], self._evaluate_actions([each], rules, False)) for each in actions)
-        return effect if fits(actions, effect) or all(alone) else TOO_LARGE
+    def _fits_later(self, actions: Sequence[Action], effect: Effect | Refusal) -> bool:
+        """Whether an entry takes an effect even if a stream or an index is added, which needs the old items."""
+        if isinstance(effect, Refusal):
+            return True
+        old_items = (self.stored(each.key) for each in actions if each.is_change)
+        size = _LATER_BYTES + sum(len(old[0]) for old in old_items if old is not None)
+        return size + entry_bytes(replace(effect, changes=[])) <= self.bytes_max
 
     def _evaluate_step(
         self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
@@ -233,30 +286,36 @@ class Evaluator:
         """Evaluate a transaction's actions. Decided ones cannot be refused, so they may take several entries.
 
         The mark stays until the last of these. So the items themselves tell any leader which actions are left.
-        An action that no entry would take is refused before the decision.
+        Others that one entry does not take are refused here, so that the refusal of a repeated request is logged.
         """
-        effect = self._evaluate_actions(actions, rules, is_decided)
-        if self._fits(effect, 0):
+        effect = self._evaluate_at_once(actions, rules, is_decided)
+        if effect is not _NEEDS_INTENT and self._fits(effect, 0, len(actions)):
             return effect
         if not is_decided:
-            alone = (self._evaluate_actions([each], rules, False) for each in actions)
-            return effect if all(self._fits(each, 0) for each in alone) else TOO_LARGE
-        left = [each for each in actions if not self._is_done(each)]
+            return _NEEDS_INTENT if len(actions) > 1 else TOO_LARGE
+        left, has_more = self._next_undone(actions)
         if not left:
             return Effect()
         effect, count = self._fit(left, lambda some: self._evaluate_actions(some, rules, True))
         if isinstance(effect, Effect):
-            effect.is_unfinished = count < len(left)
-            if not self._fits(effect, len(left) - count):
+            effect.is_unfinished = has_more or count < len(left)
+            if not self._fits(effect, len(left) - count, count):
                 # Without a projection of the new item, the feed takes the whole one, which the entry has anyway.
                 effect.changes = [replace(each, new=None) for each in effect.changes]
         return effect
 
-    def _is_done(self, action: Action) -> bool:
-        """Whether an item is as a decided put or delete leaves it."""
-        return self.stored(action.key) == (
-            None if action.kind == DELETE else (action.body, action.size)
-        )
+    def _next_undone(self, actions: Sequence[Action]) -> tuple[list[Action], bool]:
+        """Return the first `STEP_BYTES` of the decided actions that are not done, and whether more follow."""
+        left: list[Action] = []
+        size = 0
+        for action in map(decompressed, actions):
+            old = self.stored(action.key)
+            if old != (None if action.kind == DELETE else (action.body, action.size)):
+                size += len(action.body) + (0 if old is None else len(old[0]))
+                if left and size > STEP_BYTES:
+                    return left, True
+                left.append(action)
+        return left, False
 
     def _fit(
         self,
@@ -266,21 +325,26 @@ class Evaluator:
         """Return the effect of the first actions that fit into one log entry, at least one, and their number."""
         count = len(actions)
         while (
-            not self._fits(effect := evaluate_some(actions[:count]), len(actions) - count)
+            not self._fits(effect := evaluate_some(actions[:count]), len(actions) - count, count)
             and count > 1
         ):
             count //= 2
         return effect, count
 
-    def _fits(self, effect: Effect | Refusal, left: int) -> bool:
-        """Whether an entry takes an effect, empty results for the actions that are `left`, and an intent's end."""
+    def _fits(self, effect: Effect | Refusal, left: int, count: int) -> bool:
+        """Whether an entry takes `count` actions' effect, empty results for those `left`, and an intent's end."""
+        bytes_max = self.bytes_max if count == 1 else min(self.bytes_max, STEP_BYTES)
         return (
             isinstance(effect, Refusal)
-            or entry_bytes(effect) + (left + 1) * _SPARE_BYTES <= self.bytes_max
+            or entry_bytes(effect) + (left + 1) * _SPARE_BYTES <= bytes_max
         )
 
     def _evaluate_actions(
-        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
+        self,
+        actions: Sequence[Action],
+        rules: Sequence[LocalIndexRule],
+        is_decided: bool,
+        read: Reader | None = None,
     ) -> Effect | Refusal:
         indexing = None
         if rules:
@@ -288,7 +352,7 @@ class Evaluator:
             indexing = Indexing(rules, self.stored, size_max, self.collections)
         return evaluate(
             actions,
-            self.stored if self._feed.erasing is None else self._stored_or_hidden,
+            read or (self.stored if self._feed.erasing is None else self._stored_or_hidden),
             recorder=self._feed.recorder,
             indexing=indexing,
             locked=() if is_decided else self._transactions.locked,

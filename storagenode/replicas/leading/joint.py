@@ -16,6 +16,7 @@ from typing import Final, Protocol, TypeAlias, cast
 
 from msgspec.structs import replace
 
+from proto.wire.large_actions import STEP_BYTES
 from proto.wire.messages import ActionResult, OutcomeUnknown, Reason, Refused, Write, Written
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY, QUEUE_FULL, QUEUE_OLD
 from proto.wire.transaction_messages import APART, TransactionAt
@@ -41,9 +42,9 @@ from storagenode.replicas.splits import outside
 ACTIONS_MAX: Final = 512
 """Maximum actions of transactions that are evaluated in one go. The rest goes into the next entry."""
 EASY_PART: Final = 8
-"""Further transactions wait for the next entry once 1/`EASY_PART` of the largest payload is used."""
+"""Further transactions wait for the next entry once 1/`EASY_PART` of `STEP_BYTES` is used."""
 LARGEST_PART: Final = 2
-"""A transaction whose outcome exceeds 1/`LARGEST_PART` of the largest payload uses intents instead."""
+"""A transaction whose outcome exceeds 1/`LARGEST_PART` of `STEP_BYTES` uses intents instead."""
 
 OnOutcome: TypeAlias = Callable[[Outcome, LogIndex], None]
 
@@ -264,7 +265,7 @@ class _JointEntry:
         for member, part in zip(joint.members, parts, strict=True):
             if member not in self.members:
                 self.members[member] = (0, 0)
-                self._bytes_max = member.group.payload_bytes_max
+                self._bytes_max = min(member.group.payload_bytes_max, STEP_BYTES)
                 is_begun = member.begin(self._bytes_max)
                 assert is_begun, "a part holds an entry back, and wants none"
             member.held.may_wait = joint.pending.old_items is not None

@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
+from catalog.cluster_version import Version
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY
@@ -57,6 +58,8 @@ BATCH_READ_BYTES_MAX: Final = 2 << 20
 ENTRY_BYTES_EASY: Final = 1 << 20
 """Bytes gathered for one entry, unless a single write has more: other work gets its turn between two entries."""
 
+_RC2_ENTRY_BYTES_MAX: Final = (8 << 20) - (9 << 10)
+"""A leader of 1.0.0rc2 could not commit, index or replace what takes a larger entry."""
 _COMMITTED: Final = Outcome.COMMITTED
 _REFUSED: Final = OldItems.REFUSED
 
@@ -114,6 +117,7 @@ class Leadership:
         self._environment = context.environment
         self._round = context.round
         self._wall_micros = context.wall_micros
+        self._cluster_version = context.cluster_version
         self._confirm_replica = confirm
         self._engine_budget = context.engine.budget
         self._turns = context.write_turns
@@ -280,6 +284,9 @@ class Leadership:
         """Begin an entry of `budget` bytes at most. False if a part holds it back, or has met damage."""
         self._round.flush()  # normally empty; evaluation must see everything applied
         draft, wall_us = self.draft, self._wall_micros()
+        self.evaluator.takes_large = self._cluster_version() >= Version.RC3
+        if not self.evaluator.takes_large:
+            budget = min(budget, _RC2_ENTRY_BYTES_MAX)
         draft.budget = self.evaluator.bytes_max = budget - REQUEST_OVERHEAD_BYTES
         draft.timestamp = wall_us if wall_us > draft.timestamp else draft.timestamp + 1
         if draft.has_parts:

@@ -18,7 +18,7 @@ from tests.simulation.options import Options, Violation
 from tests.simulation.raft.workloads import simulate
 from tests.simulation.raft.world import World
 
-TINY = {"append_bytes_max": 45}  # batches of one or two entries
+TINY = {"append_bytes_max": 45, "payload_bytes_max": 43}  # batches of one or two entries
 # Followers campaign as soon as their follower lease ends, which is half as long as the longest allowed.
 IMPATIENT = {
     "election_timeout_max_s": 0.1,

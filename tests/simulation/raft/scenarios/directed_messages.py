@@ -322,8 +322,8 @@ def bulk_waits_for_the_link() -> str:
 
 
 def too_large_a_proposal() -> str:
-    """The core would cut it into pieces that can be joined wrongly."""
-    stage = Stage(settings=replace(SETTINGS, append_bytes_max=100))
+    """No frame would take it, so no follower would ever get it."""
+    stage = Stage(settings=replace(SETTINGS, payload_bytes_max=100))
     stage.lead("A")
     replica = stage.replica("A")
     try:
