@@ -25,7 +25,7 @@ from datamodel.errors import BackupInUseError, LimitExceededError, ValidationErr
 from datamodel.listings import if_more, page_of
 
 BACKUPS_MAX: Final = 20_000
-"""Maximum backups in a region, as routers and admins hold their rows in memory. More: LimitExceededException."""
+"""Maximum backups of a region's users, as processes hold their rows in memory. More: LimitExceededException."""
 
 LIST_LIMIT_MAX: Final = 100
 _BOUND_MS_MAX: Final = 10**14 - 1
@@ -51,9 +51,14 @@ def is_there(backup: BackupRow, now_ms: int) -> bool:
 # --- making and deleting ---
 
 
+def count_own(backups: Collection[BackupRow]) -> int:
+    """Count the backups that users have asked for, and still have. Scheduled and system backups are not theirs."""
+    return sum(row.shown_type == "USER" and row.status != "DELETED" for row in backups)
+
+
 def check_can_add_backup(backups: Collection[BackupRow]) -> None:
     """Raise `LimitExceededError` if there are as many backups as there may be."""
-    if len(backups) >= BACKUPS_MAX:
+    if count_own(backups) >= BACKUPS_MAX:
         raise LimitExceededError(
             f"Subscriber limit exceeded: There is a limit of {BACKUPS_MAX} backups per subscriber"
         )

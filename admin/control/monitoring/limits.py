@@ -12,7 +12,7 @@ from prometheus_client import CollectorRegistry, Gauge
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.alarms.rows import AlarmRow
-from catalog.backups.descriptions import BACKUPS_MAX
+from catalog.backups.descriptions import BACKUPS_MAX, count_own
 from catalog.backups.rows import BackupRow
 from catalog.cluster_backups.rows import CLUSTER_BACKUPS_MAX, ClusterBackupRow
 from catalog.identities.rows import Group, ManagedPolicy, OidcProvider, Role, User
@@ -63,7 +63,7 @@ def usages(view: CatalogView) -> tuple[Usage, ...]:
     insight_rules = sum(len(each.kinds) for each in rows(InsightRow).values())
     targets = sum(name.startswith(TARGETS) for name in view.scaling)
     return (
-        Usage("backups", len(rows(BackupRow)), BACKUPS_MAX),
+        Usage("backups", count_own(rows(BackupRow).values()), BACKUPS_MAX),
         Usage("cluster_backups", len(rows(ClusterBackupRow)), CLUSTER_BACKUPS_MAX),
         *(Usage(name, used, quotas.of(CLUSTER)[name]) for name, used in of_tables.items()),
         Usage("scalable_targets", targets, TARGETS_MAX),

@@ -45,9 +45,9 @@ async def next_day(db, days=1):
 
 
 @asynccontextmanager
-async def daily(retention_days):
+async def daily(retention_days, *more):
     """Yield a database at noon with one item, which the backup with the number 2 has."""
-    flags = f"--backup-interval={DAY}", f"--backup-retention-days={retention_days}"
+    flags = f"--backup-interval={DAY}", f"--backup-retention-days={retention_days}", *more
     async with started(*flags, "--archive-interval=0.1", "--backup-verify-rate=0") as db:
         await db.advance(1.5 * DAY - db.now() % DAY)
         await db.create()
@@ -109,9 +109,13 @@ async def test_daily_backups_fill_neither_the_catalog_nor_the_store():
 
 @pytest.mark.usefixtures("five_backups_at_most")
 @on_loop
-async def test_without_retention_a_warning_comes_before_the_limit(caplog):
+async def test_only_users_own_backups_count_and_a_warning_comes_before_the_limit(caplog):
     async with daily(0) as db:
-        for share, warnings in (0.6, 0), (0.8, 1), (1, 1):
+        for _ in range(4):
+            await next_day(db)
+        assert len(admin_of(db).catalog.view.rows(BackupRow)) >= 5
+        for share, warnings in (0.2, 0), (0.4, 0), (0.6, 0), (0.8, 1), (1, 1):
+            await db.on_table("CreateBackup", BackupName="single")
             await next_day(db)
             assert metric(db, USED, limit="backups") == share
             assert caplog.messages.count("a limit is nearly reached") == warnings
@@ -151,6 +155,7 @@ async def test_the_last_verified_backup_outlasts_a_store_that_is_away_and_one_th
 ):
     monkeypatch.setattr(verification_schedule, "RETRY_S", (0.0,))
     async with daily(0.5) as db:
+        await db.put("b")  # so the next backup has a copy of its own
         with monkeypatch.context() as patch:
             take_away(patch, db.archive_store, "folders")
             await db.advance(DAY)
