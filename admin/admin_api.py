@@ -334,7 +334,10 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         """Gather the facts that `quorate doctor` judges."""
         assert self.inspect is not None
         fetch_status = partial(self.ClusterStatus, admin_pb2.ClusterStatusRequest(), context)
-        return await diagnose(request, self.inspect, self._catalog, self._nodes, fetch_status)
+        too_slow = self.cluster_backups.schedule.too_slow
+        return await diagnose(
+            request, self.inspect, self._catalog, self._nodes, fetch_status, too_slow
+        )
 
     async def SlowRequests(  # noqa: N802
         self, request: admin_pb2.SlowRequestsRequest, context: Any

@@ -143,14 +143,15 @@ BACKUP_VERIFY_INTERVAL = Setting(
     help="how often the acting admin verifies each backup, and each table with point-in-time recovery, by "
     "reading it; 0: never",
 )
-BACKUP_VERIFY_RATE = Setting(
+BACKUP_VERIFY_RATE: Setting[int | None] = Setting(
     flag="--backup-verify-rate",
     of=(ADMIN,),
     kind=whole_number(0, 1 << 40),
-    default=4 << 20,
+    default=None,
     unit="BYTES",
     is_in_up=True,
     help="the most bytes of items that the admin reads in a second to verify backups; 0: no limit",
+    default_text="what is needed to finish in time, and at least 4 MiB",
 )
 ARCHIVE_BACKLOG_MAX = Setting(
     flag="--archive-backlog-max",

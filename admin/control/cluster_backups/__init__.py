@@ -12,5 +12,6 @@ Read `catalog/fates.py` and `stored.py` first. Then:
     a restore        `planning.py` finds the source, `drafting.py` makes the plan, `restore_jobs.py` carries it out;
                      `protection.py` says when it would open or revive something;
                      `services.py` and `functions.py` plan and add what is not a table
-    a verification   `verifying.py` drafts the same plan for `empty_cluster.py`, and reads the items
+    a verification   `verifying.py` drafts the same plan for `empty_cluster.py`, and reads the items;
+                     `verification_pace.py` says how fast
 """

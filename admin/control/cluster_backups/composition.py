@@ -45,7 +45,7 @@ class ClusterBackups(Feature):
         interval_s: float,
         retention_days: float | None,
         verify_interval_s: float,
-        verify_rate_bytes: int,
+        verify_rate_bytes: int | None,
         is_stretch: bool,
     ) -> None:
         platform = admin.platform
@@ -75,6 +75,7 @@ class ClusterBackups(Feature):
             self.verifier,
             tables,
             interval_s=verify_interval_s,
+            backup_interval_s=interval_s,
             rate_bytes=verify_rate_bytes,
             registry=platform.registry,
         )

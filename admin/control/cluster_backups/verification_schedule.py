@@ -1,7 +1,7 @@
 """Verifies each backup and each table with recovery on periodically.
 
-One subject is read at a time, at a limited rate, in a task beside the admin's reconcilers. New subjects come first,
-and then the one whose turn has been due longest.
+One subject is read at a time, at the rate that the due work needs (`verification_pace.py`), in a task
+beside the admin's reconcilers. New subjects come first, and then the one whose turn has been due longest.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry, Gauge
 from admin.control.backups.composition import Backups
 from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.subjects import Subject, failed_subjects, subject_key, subjects
+from admin.control.cluster_backups.verification_pace import needed_rate, pace, sizes_of
 from admin.control.cluster_backups.verifying import Verifier
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
@@ -52,16 +53,20 @@ def due_subjects(
     begun = {_whole_of(subject) for key, subject in offered.items() if key in rows}
 
     def due_ms(key: str) -> float:
-        row = rows.get(key)
-        if row is None or is_in_future(row.verified_ms, now_ms):
-            return 0
-        return row.verified_ms + 1000 * (min(interval_s, AGAIN_S) if row.problems else interval_s)
+        return _due_ms(rows.get(key), interval_s, now_ms)
 
     def urgency(key: str) -> tuple[float, bool, bool, str]:
         whole = _whole_of(offered[key])
         return -due_ms(key), not whole, whole in begun, whole
 
     return sorted((key for key in offered if due_ms(key) <= now_ms), key=urgency, reverse=True)
+
+
+def _due_ms(row: VerificationRow | None, interval_s: float, now_ms: int) -> float:
+    """Return when a subject is to be verified again; 0 for a new one."""
+    if row is None or is_in_future(row.verified_ms, now_ms):
+        return 0
+    return row.verified_ms + 1000 * (min(interval_s, AGAIN_S) if row.problems else interval_s)
 
 
 def _whole_of(subject: Subject) -> str:
@@ -83,16 +88,20 @@ class VerificationSchedule(Reconciler):
         tables: Backups,
         *,
         interval_s: float,
-        rate_bytes: int,
+        backup_interval_s: float,
+        rate_bytes: int | None,
         registry: CollectorRegistry,
     ) -> None:
-        """Create. An `interval_s` of 0 verifies nothing, and a `rate_bytes` of 0 sets no limit."""
+        """Create. An `interval_s` of 0 verifies nothing. A `rate_bytes` of 0 is no limit; None follows the work."""
         self.schedule = Schedule(lambda: min(POLL_S, self._every_s or POLL_S))
         self._context = context
         self._verifier = verifier
         self._tables = tables
         self._every_s = interval_s
+        self._backup_interval_s = backup_interval_s
         self._rate_bytes = rate_bytes
+        self._pace = 0.0
+        self._reading, self._read_bytes = "", 0  # the subject's key, and how far it is
         self._task: asyncio.Task[None] | None = None
         self._failures = Gauge(
             "quorate_backup_verification_failures",
@@ -108,13 +117,37 @@ class VerificationSchedule(Reconciler):
         if self._task is not None and self._task.done():
             ended, self._task = self._task, None
             ended.result()
-        if self._task is None and self._every_s and not self._tables.store_prefix.why_not:
+        if self._every_s and not self._tables.store_prefix.why_not:
             due = due_subjects(offered, rows, self._every_s, self._context.now_ms())
-            if due:
+            if self._rate_bytes is None:
+                self._pace = self._pace_for(due, offered)
+            if due and self._task is None:
                 self._task = asyncio.create_task(self._verify_each(due))
         gone = [row for key, row in rows.items() if key not in offered]
         if gone:
             await catalog.write([remove(row) for row in gone[:ROWS_PER_WRITE]])
+
+    def too_slow(self) -> tuple[int, int] | None:
+        """Return the configured and the needed bytes a second, if verifications cannot keep up."""
+        if not (self._rate_bytes and self._every_s):
+            return None
+        offered = subjects(self._context.catalog.view)
+        needed = needed_rate(offered, self._every_s, self._backup_interval_s)
+        return (self._rate_bytes, needed) if needed > self._rate_bytes else None
+
+    def _pace_for(self, due: Sequence[str], offered: Mapping[str, Subject]) -> float:
+        """Return the rate that ends each verification within half an interval. The other half is for mishaps."""
+        rows, now_ms = self._context.catalog.view.rows(VerificationRow), self._context.now_ms()
+        sizes, work = sizes_of(offered), []
+        for key in sorted(due, key=lambda key: key != self._reading):
+            subject, size = offered[key], sizes[key]
+            if key == self._reading:
+                # A subject with many changes is larger than it has seemed. Expect as much again.
+                size = size - self._read_bytes if size >= self._read_bytes else self._read_bytes
+            made_ms = subject.enabled_ms if isinstance(subject, ArchiveRow) else subject.created_ms
+            due_ms = _due_ms(rows.get(key), self._every_s, now_ms) or made_ms
+            work.append((size, (now_ms - due_ms) / 1000))
+        return pace(work, min(self._every_s, self._backup_interval_s or self._every_s) / 2)
 
     def forget(self) -> None:
         """Stop verifying, because another admin does it now."""
@@ -150,6 +183,7 @@ class VerificationSchedule(Reconciler):
 
     async def _verify(self, subject: Subject) -> None:
         view = self._context.catalog.view
+        self._reading, self._read_bytes = subject_key(subject), 0
         before = view.rows(VerificationRow).get(subject_key(subject))
         try:
             try:
@@ -164,6 +198,8 @@ class VerificationSchedule(Reconciler):
                 await self._copy_anew(subject, before, problems)
         except (CatalogUnavailable, WriteConflict, NotYet) as error:
             log.debug("verification ended early", extra={"reason": str(error)})
+        finally:
+            self._reading = ""
 
     async def _read(self, subject: Subject) -> Sequence[str]:
         for pause_s in RETRY_S:
@@ -184,5 +220,6 @@ class VerificationSchedule(Reconciler):
             await self._tables.reconciler.begin_anew(subject.table_id, problems[0])
 
     async def _throttle(self, objects: int, size_bytes: int) -> None:
-        if self._rate_bytes:
-            await asyncio.sleep(max(size_bytes, objects * OBJECT_BYTES_MIN) / self._rate_bytes)
+        self._read_bytes += size_bytes
+        if rate := self._rate_bytes or self._pace:
+            await asyncio.sleep(max(size_bytes, objects * OBJECT_BYTES_MIN) / rate)

@@ -56,6 +56,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         cluster_backups: How many finished ones there are.
         verified_backup_age_s: The age of the newest of them that was verified and found whole; None without one.
         failed_verifications: The backups and archives whose latest verification failed, as a sentence names them.
+        slow_verification: `--backup-verify-rate` and the rate that is needed, if that is higher.
         is_stretch_cluster: Whether this cluster is the stretch cluster.
         stretch_regions: The regions of the stretch cluster that this one is or uses; none without one.
         stretch_troubles: What is wrong with that cluster, or with strong tables.
@@ -75,6 +76,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     cluster_backups: int = 0
     verified_backup_age_s: float | None = None
     failed_verifications: tuple[str, ...] = ()
+    slow_verification: tuple[int, int] | None = None
     is_stretch_cluster: bool = False
     stretch_regions: tuple[str, ...] = ()
     stretch_troubles: tuple[Trouble, ...] = ()
@@ -88,6 +90,7 @@ def catalog_facts(
     status: admin_pb2.ClusterStatusResponse,
     now_ms: int,
     version_waits_for: Sequence[str] = (),
+    slow_verification: tuple[int, int] | None = None,
 ) -> CatalogFacts:
     """Return the facts, from a view that is up to date."""
     backups = [each for each in subjects(view).values() if isinstance(each, ClusterBackupRow)]
@@ -128,6 +131,7 @@ def catalog_facts(
         cluster_backups=len(backups),
         verified_backup_age_s=None if newest_ms is None else (now_ms - newest_ms) / 1000,
         failed_verifications=tuple(title_of(subject) for subject, _ in failed_subjects(view)),
+        slow_verification=slow_verification,
         is_stretch_cluster=status.stretch.is_this_cluster,
         stretch_regions=tuple(status.stretch.regions),
         stretch_troubles=tuple(

@@ -32,6 +32,7 @@ async def diagnose(
     catalog: CatalogClient,
     nodes: StorageNodes,
     fetch_status: Callable[[], Awaitable[admin_pb2.ClusterStatusResponse]],
+    slow_verification: Callable[[], tuple[int, int] | None],
 ) -> admin_pb2.DiagnoseResponse:
     """Examine every process and, if the catalog answers now, add what it says."""
     timeout_s = bounded_timeout_s(request.timeout_s)
@@ -47,7 +48,9 @@ async def diagnose(
         status, now_ms = await fetch_status(), int(inspection.platform.wall_clock() * 1000)
         is_upgraded = catalog.view.is_at_least(NEWEST)
         waits_for = [] if is_upgraded else obstacles(await fetch_reports(catalog.view, nodes))
-        examination.catalog = catalog_facts(catalog.view, status, now_ms, waits_for)
+        examination.catalog = catalog_facts(
+            catalog.view, status, now_ms, waits_for, slow_verification()
+        )
     else:
         examination.is_catalog_silent = True
     return admin_pb2.DiagnoseResponse(examination=json.encode(examination))

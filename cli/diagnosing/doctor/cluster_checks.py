@@ -295,6 +295,13 @@ def check_backups(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]:
         yield Finding("", text, daily)
     elif age_s > limit_s:
         yield Finding("", f"the last verified cluster backup is {duration(age_s)} old", daily)
+    if facts.slow_verification:
+        given, needed = facts.slow_verification
+        yield Finding(
+            "",
+            f"verifications cannot finish in time: they need {needed:,} bytes a second, and get {given:,}",
+            "Take --backup-verify-rate away, or lengthen --backup-verify-interval and --backup-interval.",
+        )
     if facts.failed_verifications:
         yield Finding(
             "",

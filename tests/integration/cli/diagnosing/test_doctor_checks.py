@@ -153,6 +153,7 @@ FAULTS = [
     (catalog(is_encrypted=False), "encryption", "", "not encrypted"),
     (catalog(is_encryption_complete=False), "encryption", "", "plain text"),
     (catalog(verified_backup_age_s=3 * DAY_S), "backups", "", "3 days old"),
+    (catalog(slow_verification=(5, 6)), "backups", "", "need 6 bytes a second, and get 5"),
     (catalog(verified_backup_age_s=None), "backups", "", "no cluster backup is verified"),
     (catalog(failed_verifications=("the backup b",)), "backups", "", "failed"),
     (catalog(tables=(replace(TABLE, has_recovery=False),)), "recovery", "", "is off"),
