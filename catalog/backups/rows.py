@@ -139,10 +139,14 @@ class BackupRow:
     failure: str = ""
 
     @property
+    def is_scheduled(self) -> bool:
+        """Whether the schedule has made it."""
+        return bool(self.cluster_backup) and self.name.startswith(SCHEDULED_PREFIX)
+
+    @property
     def shown_type(self) -> str:
         """The API's `BackupType`. As on AWS, what a schedule makes and deletes is not listed among a user's."""
-        is_scheduled = self.cluster_backup and self.name.startswith(SCHEDULED_PREFIX)
-        return "AWS_BACKUP" if is_scheduled else self.backup_type
+        return "AWS_BACKUP" if self.is_scheduled else self.backup_type
 
 
 @dataclass(frozen=True, slots=True)

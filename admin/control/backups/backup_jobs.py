@@ -21,6 +21,7 @@ from typing import Final
 from admin.control.backups.cuts import Cuts, Lost, gap, window_from
 from admin.control.backups.erasures.clean_plans import CleanPlans
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
+from admin.control.backups.shared_bases import with_shared_bases
 from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
@@ -109,6 +110,8 @@ class BackupJobs:
                 await self._catalog.write([update(row)])
             plan = await self._plan(table, at_us, advanced)
             plan = await self._clean_plans.cleaned(table, row, plan)
+            store = self._prefix.store
+            plan = await with_shared_bases(self._catalog, self._cuts, store, table, row, plan)
         except Lost as error:
             if is_last or (not row.cluster_backup and is_unanswered(asked_ms, self._now_ms())):
                 await self._catalog.write([update(_next(row, at_us=0))])
