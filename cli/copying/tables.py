@@ -16,7 +16,14 @@ from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Page, Scan, segments_for
 from cli.client.staging import Mark, id_of, read_mark, refuse_masked, refuse_original, write_mark
-from cli.client.tables import await_table, check_same_table, describe, described, has_items
+from cli.client.tables import (
+    await_table,
+    check_same_table,
+    describe,
+    described,
+    described_size,
+    has_items,
+)
 from cli.client.transforms import Transform
 from cli.client.writing import Writer, batches, put_request
 from cli.copying.comparing import comparison, results
@@ -224,6 +231,12 @@ class TableCopy:
         def say(text: str) -> None:
             tell(err, f"{self._new}: {text}")
 
+        if (
+            self._there
+            and self._there.get("ItemCount")
+            and not (self._is_staging or self._wishes.no_items)
+        ):
+            say(f"has {described_size(self._there)}; those with the source's keys are overwritten")
         self._prepare(say)
         code = 0 if self._wishes.no_items else self._fill(say, out, err)
         is_whole = code != 1

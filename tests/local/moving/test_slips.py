@@ -128,6 +128,12 @@ def test_a_repair_with_the_sides_exchanged_asks_a_person_and_refuses_a_script(si
     assert (sides.run(*repair, "--max-items=30", is_back=True), sides.counts()) == (0, [0, 0])
 
 
+def test_a_copy_into_a_table_with_items_says_how_many_it_has(sides):
+    fill(sides.new.client(), "orders", 7)
+    assert (sides.run("copy", "--into-existing"), sides.counts()) == (0, [30, 30])
+    assert "has about 7 items; those with the source's keys are overwritten" in sides.err
+
+
 def test_the_consent_to_a_repair_covers_all_its_groups(sides, monkeypatch):
     monkeypatch.setattr(comparison, "GROUP_BYTES", 4000)
     repair = "compare", "--repair", "--lag=0"
