@@ -230,15 +230,17 @@ def test_a_caller_who_may_not_write_or_read_the_mark_copies_no_item(sides):
 
 @pytest.fixture
 def proxy_of():
-    """Starts a proxy of an endpoint, which itself answers for `/console` with a status."""
+    """Starts a proxy of an endpoint, which itself answers for `/console` with a status, and may lack tags."""
     started, opener = [], build_opener(ProxyHandler({}))
 
-    def start(endpoint, status):
+    def start(endpoint, status, *, has_tags=True):
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["content-length"]))
                 code, data = status, b"no"
-                if not self.path.startswith("/console"):
+                if not has_tags and "Tag" in self.headers.get("x-amz-target", ""):
+                    code, data = 400, b'{"__type": "UnknownOperationException"}'
+                elif not self.path.startswith("/console"):
                     try:
                         answer = opener.open(Request(endpoint, body, dict(self.headers)))
                     except HTTPError as error:
@@ -282,3 +284,13 @@ def test_a_source_that_lacks_the_question_is_an_emulator(sides, proxy_of, status
     sides.create()
     source = proxy_of(sides.old.endpoint, status)
     assert main(["copy", "--from", source, "--to", sides.bare.endpoint]) == 0
+
+
+def test_an_emulator_without_tags_is_refreshed_only_by_its_id(tables, proxy_of):
+    emulator = proxy_of(tables.target.endpoint, 400, has_tags=False)
+    words = "--replace", "--to-region=eu-west-1"  # an emulator does not tell its region
+    assert tables.copy(*words, body=MASK, to=emulator) == 0, tables.err
+    own = table_of(tables.new)["TableId"]
+    assert f"the next run needs --overwrite {own}" in tables.err
+    assert tables.copy(*words, body=MASK, to=emulator) == 1
+    assert tables.copy(*words, "--overwrite", own, body=MASK, to=emulator) == 0
