@@ -239,7 +239,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
     With CAUSE_REGION there is a version for each action, which is done if that is newer than the item's. Such
     a write has no request id either. An expiry in a global table has a version too. The round of a replica's copy
-    has one for each action, which is done in any case.
+    has one for each action, which is done in any case. `erased` has the keys whose items the other region has
+    erased, which this one may not know yet.
 
     With an index's batch, `growth` is the change in the count and bytes of the partition's entries, if the source
     knows what they replace. The leader then need not read them. `is_repair`: the index has differed from its table,
@@ -264,6 +265,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     growth: tuple[int, int] | None = None
     is_repair: bool = False
     rules_max: int = 0
+    erased: list[bytes] = []
 
 
 class Query(msgspec.Struct, array_like=True, tag=13, gc=False):

@@ -62,7 +62,8 @@ ATTEMPTS_MAX: Final = 5
 WAITING: Final = "items wait for an undecided transaction, or for a region's cut of an erasure"
 
 _Status = grpc.StatusCode
-_Versioned: TypeAlias = tuple[Version, Action]
+_Versioned: TypeAlias = tuple[Version, Action, bool]
+"""A version, its action, and `ItemVersion.replaces_erased`."""
 _Applied: TypeAlias = replication_pb2.ApplyResponse
 _Compares = TypeVar(
     "_Compares",
@@ -156,7 +157,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
                 action = Action(DELETE, key, b"{}")
             else:
                 action = Action(PUT, key, each.body, item_size(decode_item(each.body)))
-            newest[key] = version, action
+            newest[key] = version, action, each.replaces_erased
         left = list(newest.values())
         for _ in range(ATTEMPTS_MAX):
             reason, left = await self._write(entry, left, response)
@@ -190,11 +191,12 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             0,
             group,
             b"",
-            [action for _, action in versions],
+            [action for _, action, _ in versions],
             int(APPLY_TIMEOUT_S * 1000),
             entry.local_indexes,
             CAUSE_REGION,
-            versions=[version for version, _ in versions],
+            versions=[version for version, _, _ in versions],
+            erased=[action.key for _, action, replaces_erased in versions if replaces_erased],
         )
         answer = await self._services.client.request(request, APPLY_TIMEOUT_S)
         match answer:

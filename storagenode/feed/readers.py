@@ -4,10 +4,11 @@ Records are numbered from 1. The oldest are trimmed as `feed_state` says (the ca
 `RECORDS_KEPT`). A request for trimmed records is answered with `trimmed` and the position to continue from: the
 reader must read the state anew, then the feed. A negative position asks only where the feed stands now.
 
-A stream's shard is a part of the feed: it begins at its first position and, once closed, ends.
+A stream's shard is a part of the feed: it begins at its first position and, once closed, ends. Every consumer
+outside the cluster reads through a shard, so this is the one place where the images of erased items are withheld.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
 from typing import Protocol
@@ -21,7 +22,7 @@ from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.waits import DiskBusy
 from storagenode.engines.engine import Cursor, View, WouldBlock, feed_key
 from storagenode.feed.feed_state import FeedState
-from storagenode.feed.records import decode_feed_record
+from storagenode.feed.records import as_streamed, decode_feed_record
 
 RECORDS_KEPT = 10_000
 PAGE_RECORDS_MAX = 1_000
@@ -56,12 +57,14 @@ class _FeedScan:
         last: int,
         position: int,
         shard: StreamShard | None,
+        key_names: Sequence[str],
     ) -> None:
         self.request = request
         self.cursor = cursor
         self._last = last
         self._left = max(position - last, 0)
         self._shard = shard
+        self._key_names = key_names
         self._records: list[FeedRecord] = []
         self._size = 0
 
@@ -76,8 +79,10 @@ class _FeedScan:
             if records and self._size + len(data) > PAGE_BYTES_MAX:
                 return True
             record = decode_feed_record(data)
-            if self._shard is None or not record.is_same:  # what changed nothing is not in a stream
+            if self._shard is None:
                 records.append(record)
+            elif not record.is_same:  # what changed nothing is not in a stream
+                records.append(as_streamed(record, self._key_names))
             self._last = record.position
             self._left -= 1
             self._size += len(data)
@@ -211,7 +216,8 @@ class FeedReaders:
         cursor = self._view.iterate(
             feed_key(self._group, last + 1), feed_key(self._group, position + 1)
         )
-        scan = _FeedScan(request, cursor, last, position, shard)
+        rules = self._feed.feed.rules
+        scan = _FeedScan(request, cursor, last, position, shard, rules.key_names if rules else ())
         try:
             # A reader at the end of the feed needs nothing from the disk.
             is_finished = last >= position or self._reader.advance(scan, _ALL)

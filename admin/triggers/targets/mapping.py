@@ -11,13 +11,12 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.functions.functions import LAMBDA_METRICS, Functions
 from admin.triggers.targets.failures import FailureReports, failure_report
-from admin.triggers.targets.records import BY_EXPIRY
 from catalog.rows import StreamRow
 from catalog.triggers.rows import FunctionRow, MappingRow, Members
 from datamodel.formatting import iso_time
 from proto.wire.feed_messages import FeedRecord
 from runtime.streams.stream_ids import sequence_number
-from runtime.streams.stream_records import stream_record
+from runtime.streams.stream_records import stream_record, user_identity
 from runtime.triggers.store import GivenUp
 from services.metrics.series import MILLISECONDS, series_of
 from services.triggers.errors import InvalidValue
@@ -103,7 +102,7 @@ class MappingTarget(Target):
         shown = stream_record(record, group, recoveries, self._stream, self._context.account.region)
         shown["eventSourceARN"] = self._arn
         if "userIdentity" in shown:
-            shown["userIdentity"] = BY_EXPIRY
+            shown["userIdentity"] = user_identity(record)
         if not self._passes(shown):
             return None
         shown["dynamodb"]["ApproximateCreationDateTime"] = float(record.timestamp // 1_000_000)

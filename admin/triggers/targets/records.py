@@ -13,10 +13,10 @@ from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import Members
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import key_of
-from proto.wire.feed_messages import CAUSE_EXPIRY, FeedRecord
+from proto.wire.feed_messages import FeedRecord
 from runtime.streams.stream_ids import sequence_number
+from runtime.streams.stream_records import user_identity
 
-BY_EXPIRY: Final = {"type": "Service", "principalId": "dynamodb.amazonaws.com"}
 IMAGES: Final = ("Keys", "NewImage", "OldImage")
 
 _DEBEZIUM_OPERATIONS: Final = {"INSERT": "c", "MODIFY": "u", "REMOVE": "d"}
@@ -51,7 +51,7 @@ def change_record(
         else "REMOVE"
         if record.new is None
         else "MODIFY",
-        "userIdentity": BY_EXPIRY if record.cause == CAUSE_EXPIRY else None,
+        "userIdentity": user_identity(record),
         "recordFormat": "application/json",
         "tableName": table.name,
         "dynamodb": change,
@@ -96,6 +96,7 @@ def debezium_envelope(
             "sequence": None
             if is_snapshot
             else sequence_number(group, record.position, recoveries),
+            **({"erased": True} if record.is_erased else {}),
         },
         "op": "r" if is_snapshot else _DEBEZIUM_OPERATIONS[shown["eventName"]],
         "ts_ms": now_ms,

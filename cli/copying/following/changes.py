@@ -31,8 +31,8 @@ class Record(msgspec.Struct, rename="camel"):
 
     @property
     def is_expiry(self) -> bool:
-        """Whether it is a deletion by time to live: only those name who made them."""
-        return self.event_name == "REMOVE" and bool(self.user_identity)
+        """Whether it is a deletion by time to live. An erasure's records name another type of identity."""
+        return self.event_name == "REMOVE" and (self.user_identity or {}).get("Type") == "Service"
 
 
 class Writes(NamedTuple):

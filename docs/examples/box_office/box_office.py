@@ -119,5 +119,7 @@ class BoxOffice:
             while iterator and (page := streams.get_records(ShardIterator=iterator))["Records"]:
                 records += page["Records"]
                 iterator = page.get("NextShardIterator")
-        expired = (record for record in records if "userIdentity" in record)
+        expired = (
+            each for each in records if each.get("userIdentity", {}).get("Type") == "Service"
+        )
         return sorted(record["dynamodb"]["Keys"]["seat"]["S"] for record in expired)

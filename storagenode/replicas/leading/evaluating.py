@@ -402,11 +402,16 @@ class Evaluator:
 
     def _evaluate_versions(self, request: Write) -> Effect | Refusal:
         """Evaluate another region's writes: those that are newer than the local version take effect."""
-        rules = request.local_indexes
+        rules, erased = request.local_indexes, frozenset(request.erased)
+
+        def read(key: bytes) -> Stored | None:
+            found = self._stored_or_hidden(key)
+            return Hidden(*found) if found is not None and key in erased else found
+
         effect, rests_on = self._versions.evaluate(
             request,
             Proposed(self._overlay, self._proposals, self._draft.timestamp),
-            self.stored,
+            read if erased or self._feed.erasing else self.stored,
             self._feed.recorder,
             Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None,
             self._transactions.locked,

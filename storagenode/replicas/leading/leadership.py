@@ -131,7 +131,9 @@ class Leadership:
         reader = Reader(engine, context.disk_waits)
         self.held = held = HeldWrites(owner, engine, reader, self._schedule)
         self.splitting = split = LeaderSplit(owner, ask)
-        self.feed = feed = LeaderFeed(owner, ask, context.backlog_max, context.consumers.images)
+        self.feed = feed = LeaderFeed(
+            owner, ask, context.backlog_max, context.consumers.images, context.cluster_version
+        )
         self.changes = ChangeCache(engine, owner.group_id)
         self.debt = IndexDebt(context.environment, owner.feed_position)
         self.versions = versions = LeaderVersions(owner, engine, self._overlay, ask)

@@ -242,7 +242,7 @@ def entry_bytes(effect: Effect) -> int:
         if result.index_units or result.global_units:
             size += 12 * (1 + len(result.index_units or ()) + len(result.global_units or ()))
     for change in effect.changes:
-        size += 29 + len(change.old or b"") + len(change.new or b"") + 5 * len(change.indexes)
+        size += 30 + len(change.old or b"") + len(change.new or b"") + 5 * len(change.indexes)
     for key, _, _ in effect.expiries:
         size += len(key) + 24
     for key, _, _ in effect.versions or ():

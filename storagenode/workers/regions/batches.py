@@ -15,7 +15,7 @@ from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY, CAUSE_REGION, 
 from proto.wire.region_messages import SentTo, Version
 from storagenode.engines.engine import TOMBSTONES, View, feed_key
 from storagenode.feed.records import decode_feed_record
-from storagenode.replicas.versions import RETRACTED, tombstone_version
+from storagenode.replicas.versions import RETRACTED, stored_version, tombstone_version
 
 RECORDS_MAX: Final = 500
 BYTES_MAX: Final = 512 << 10
@@ -32,6 +32,7 @@ class RegionBatch:
         oldest: Time stamp of the oldest change in it; 0 if it has none.
         has_gap: Whether the region has refused one of its items, or it lacks an expiry whose key a split has given
             to another partition. A withheld or retracted version needs a repair too.
+        erased: The keys of those items of which an erasure has taken a version.
     """
 
     position: int
@@ -39,6 +40,7 @@ class RegionBatch:
     size_bytes: int = 0
     oldest: int = 0
     has_gap: bool = False
+    erased: set[bytes] = field(default_factory=set)
     _found: dict[bytes, tuple[Version, bytes | None]] = field(default_factory=dict)
 
     def __len__(self) -> int:
@@ -63,6 +65,7 @@ class RegionBatch:
                 timestamp=timestamp,
                 region=region,
                 is_deleted=body is None,
+                replaces_erased=key in self.erased,
             )
 
 
@@ -113,6 +116,8 @@ def next_batch(view: View, source: Source, sent: SentTo, bytes_max: int = BYTES_
             batch.passed = max(batch.passed, record.timestamp - 1)
             if record.cause != CAUSE_REGION:
                 batch.oldest = batch.oldest or record.timestamp
+                if record.is_erased or record.cause == CAUSE_ERASURE:
+                    batch.erased.add(record.key)
                 if record.cause in (CAUSE_EXPIRY, CAUSE_ERASURE):
                     _take_expiry(view, source, batch, record)
                 else:
@@ -136,6 +141,12 @@ def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRec
     """Add an expiry or an erasure with the version of its tombstone. The feed has only its real time."""
     if not source.start <= record.key < source.end:
         batch.has_gap = True
+        return
+    recorded = record.timestamp, source.region
+    if record.key in batch.erased and stored_version(view, record.key, source.region) > recorded:
+        # A later write has replaced the tombstone, and may go in another batch. Alone, it would make the other
+        # region's stream show the erased item.
+        batch.take(record.key, recorded, None)
         return
     tombstone = view.get(TOMBSTONES + record.key)
     if tombstone is None:

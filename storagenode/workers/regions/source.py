@@ -7,8 +7,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
+from catalog.regions import region_number
+from datamodel.items.erased_keys import NO_CUT
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
+from proto.wire.feed_messages import TableRules
 from proto.wire.link import Link
 from proto.wire.messages import Answer, Refused, WrongPartition
 from proto.wire.region_messages import NOT_WHOLE, AskRepair, Entry, RepairPage, RepairRule, Repairs
@@ -69,6 +72,8 @@ class RepairSource:
             return Refused(request.id, NOT_SERVED, "the source's keys are being converted")
         if reason := why_not_served(pull, rule, repairs):
             return Refused(request.id, NOT_SERVED, reason)
+        if _may_replace_erased(pull, replica.feed.rules):
+            return Refused(request.id, NOT_SERVED, "this replica has yet to hear of an erasure")
         response = PullResponse(fresh_us=repairs.fresh_us(rule))
         response.upto = keys.short(self._read(replica, keys, pull, response))
         response.rest_s = max(
@@ -106,6 +111,13 @@ class RepairSource:
             if page.upto < end:
                 break
         return upto
+
+
+def _may_replace_erased(pull: PullRequest, rules: TableRules | None) -> bool:
+    """Whether the puller may have erased items without knowing it. Its stream would show them as old images."""
+    unaware = region_number(pull.region), NO_CUT
+    is_unaware = rules is not None and any(unaware in each.cuts for each in rules.erasures)
+    return is_unaware and any(each.known for each in pull.ranges)
 
 
 def why_not_served(pull: PullRequest, rule: RepairRule, repairs: Repairs) -> str:

@@ -13,6 +13,7 @@ import { updateTable } from "./requests.js";
 
 const POLL_MS = 2000;
 const TONES = { INSERT: "good", MODIFY: "info", REMOVE: "warn" };
+const REMOVALS = { Service: "Expired", Erasure: "Erased" };
 
 function changedNames({ OldImage: before, NewImage: after }) {
   if (!before || !after) return "";
@@ -40,7 +41,7 @@ function Records({ table }) {
     {
       title: "Event",
       cell: ({ eventName, userIdentity }) =>
-        html`<${Badge} tone=${TONES[eventName]}>${userIdentity ? "Expired" : words(eventName)}<//>`,
+        html`<${Badge} tone=${TONES[eventName]}>${(eventName === "REMOVE" && REMOVALS[userIdentity?.Type]) || words(eventName)}<//>`,
     },
     ...keysOf(table).map(({ name }) => ({
       title: name,

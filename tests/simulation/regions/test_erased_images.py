@@ -1,0 +1,121 @@
+"""No region's stream shows an item that an erasure takes, in whichever order the region hears of things."""
+
+from unittest import mock
+
+import pytest
+
+from admin.control.access.gate import Gate
+from admin.control.erasures import eraser
+from admin.control.jobs import NotYet
+from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.workers.regions import batches, source
+from tests.simulation.clusters.copies import call
+from tests.simulation.patching import mutated, rewritten
+from tests.simulation.regions.restores import HOURS_S, TABLE, play
+from tests.simulation.regions.test_erasures import (
+    GONE,
+    NEIGHBOURS,
+    await_done,
+    erase,
+    fill,
+    items_in,
+    with_secret,
+    write_new,
+)
+
+ERASURE = {"Type": "Erasure", "PrincipalId": "quorate"}
+
+
+@pytest.fixture(autouse=True)
+def _without_grpc(monkeypatch):
+    monkeypatch.setattr(Gate, "require", lambda *_: None)
+
+
+def records_in(cluster):
+    arn = call(cluster, "DescribeTable", TableName=TABLE)["Table"]["LatestStreamArn"]
+    for shard in call(cluster, "DescribeStream", StreamArn=arn)["StreamDescription"]["Shards"]:
+        place = {"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+        iterator = call(cluster, "GetShardIterator", **place)["ShardIterator"]
+        yield from call(cluster, "GetRecords", ShardIterator=iterator)["Records"]
+
+
+def finish_and_check(scene):
+    """Let the erasure end, delete a neighbour, and compare what replaced old items in each stream."""
+    scene.mend()
+    call(scene.a, "DeleteItem", TableName=TABLE, Key={"pk": {"S": NEIGHBOURS[0]}})
+    for cluster in scene.clusters:
+        await_done(scene, cluster)
+    scene.until(lambda: items_in(scene.a) == items_in(scene.b), "regions-differ")
+    for cluster in scene.clusters:
+        assert items_in(cluster).keys() & set(GONE) == {GONE[1]}
+        changes = {}
+        for record in records_in(cluster):
+            if old := record["dynamodb"].get("OldImage"):
+                changes.setdefault(old["pk"]["S"], (set(old), record.get("userIdentity")))
+        assert changes.pop(NEIGHBOURS[0]) == ({"pk", "v", "secret"}, None)
+        assert changes == dict.fromkeys(GONE, ({"pk"}, ERASURE)), "an erased item is published"
+
+
+def erased_while_cut_off(scene):
+    """Erase in a, and use a key again. Then reconnect the regions, but let b hear nothing of the erasure."""
+    fill(scene)
+    scene.cut("a", "b")
+    erase(scene, scene.a)
+    scene.until(lambda: with_secret(scene.a) == sorted(NEIGHBOURS), "not-erased")
+    scene.wait(8.0)  # longer than the clocks differ
+    write_new(scene.a, GONE[1])
+    scene.network.lost_calls = {("a", "Exchange"), ("b", "Exchange")}
+    scene.network.reconnect("a", "b")
+    scene.network.reconnect("b", "a")
+
+
+def deletions_come_first(scene):
+    with mock.patch.object(batches, "RECORDS_MAX", 1):
+        erased_while_cut_off(scene)
+        scene.until(lambda: with_secret(scene.b) == sorted(NEIGHBOURS), "not-sent")
+    finish_and_check(scene)
+
+
+def a_repair_comes_first(scene):
+    erased_while_cut_off(scene)
+    scene.network.lost_calls.add(("a", "Apply"))
+    with mock.patch.object(source, "why_not_served", wraps=source.why_not_served) as asked:
+        scene.pass_time(HOURS_S)
+        scene.wait(30.0)
+    assert any(each.args[0].region == "eu-west-1" for each in asked.call_args_list)
+    finish_and_check(scene)
+
+
+def writes_come_before_the_sweep(scene):
+    fill(scene)
+    with mock.patch.object(eraser.Eraser, "_sweep", side_effect=NotYet("held back")):
+        erase(scene, scene.a)
+        scene.wait(10.0)
+        write_new(scene.b, GONE[1])
+        call(scene.a, "DeleteItem", TableName=TABLE, Key={"pk": {"S": GONE[2]}})
+        scene.wait(2.0)
+        assert GONE[0] in with_secret(scene.a)
+    finish_and_check(scene)
+
+
+@pytest.mark.parametrize(
+    "script", [deletions_come_first, a_repair_comes_first, writes_come_before_the_sweep]
+)
+def test_each_stream_has_only_the_keys_of_erased_items(script):
+    play(script, 0, letters="ab")
+
+
+@pytest.mark.parametrize(
+    ("script", "planted"),
+    [
+        (
+            deletions_come_first,
+            rewritten(Evaluator, "_evaluate_versions", "frozenset(request.erased)", "()"),
+        ),
+        (deletions_come_first, (batches, "stored_version", lambda *_: (0, 0))),
+        (a_repair_comes_first, (source, "_may_replace_erased", lambda *_: False)),
+    ],
+)
+def test_the_check_finds_a_way_that_is_left_open(script, planted):
+    with mutated([planted]), pytest.raises(AssertionError, match="is published"):
+        play(script, 0, letters="ab")
