@@ -111,3 +111,8 @@ def root_principal(account_id: str, access_key_id: str = "") -> Principal:
         user_id=account_id,
         access_key_id=access_key_id,
     )
+
+
+def cluster_arn(region: str, account_id: str) -> str:
+    """Return the resource of the `quorate:` actions."""
+    return f"arn:aws:quorate:{region}:{account_id}:cluster"

@@ -1,6 +1,7 @@
 """The rules of the operations on backups, and of restores.
 
-A backup has neither tags nor a resource policy, and those of its table do not apply to it.
+A backup has neither tags nor a resource policy, and those of its table do not apply to it. That is AWS's rule,
+where somebody must be allowed to make the backup first. A cluster backup has every table, so its parts need more.
 """
 
 from collections.abc import Iterable
@@ -8,10 +9,15 @@ from typing import Final
 
 from catalog.backups.arns import backup_arn, parse_backup_arn
 from catalog.backups.restores import SourceTable, source_table
+from catalog.backups.rows import BackupRow
+from catalog.json_rows import table_of_text
 from catalog.resource_policies.rows import ResourcePolicyRow
 from catalog.tables.table_descriptions import table_arn, table_name_of
+from datamodel.policies.documents import Policy
+from datamodel.policies.principals import cluster_arn
 from router.access.authorisation import PermissionDenied, check_permission
 from router.access.permissions.resources import TagKeys, check_table, resolve, tags_of
+from router.access.resource_policies import policy_of
 from router.call import Call
 
 # Source: the developer guide, "Using IAM with DynamoDB backup and restore".
@@ -38,6 +44,41 @@ def restore_backup(call: Call) -> None:
     """Require RestoreTableFromBackup on the backup, then reading and writing the new table."""
     _check_backup(call, None)
     _check_new_table(call)
+
+
+def check_restore_of_part(call: Call, region: str, backup: BackupRow) -> None:
+    """For a part of a region's cluster backup, require what `quorate restore` does, and Scan on its table.
+
+    The table's own permissions would not do: its resource policy may have gone since, with the table or without.
+    """
+    if backup.cluster_backup:
+        cluster = cluster_arn(call.services.region, call.services.account_id)
+        _check_for_part(call, "quorate:RestoreTable", cluster)
+        check_table_of_part(call, "dynamodb:Scan", region, backup)
+
+
+def check_table_of_part(call: Call, action: str, region: str, backup: BackupRow) -> None:
+    """For a part of a region's cluster backup, require an action on its table, as it was and as it is."""
+    if not backup.cluster_backup:
+        return
+    services, saved = call.services, table_of_text(backup.table)
+    arn = table_arn(region, services.account_id, saved.name)
+    view = services.catalog.view
+    table = view.tables.get(saved.name) if region == services.region else None
+    policy = None if table is None else policy_of(view, table.table_id)
+    for each in filter(None, (saved, table)):
+        _check_for_part(call, action, arn, tags_of(each), policy)
+
+
+def _check_for_part(
+    call: Call, action: str, arn: str, keys: TagKeys | None = None, policy: Policy | None = None
+) -> None:
+    try:
+        check_permission(call, action, arn, keys, policy)
+    except PermissionDenied as denial:
+        raise PermissionDenied(
+            f"{denial.message}. This is needed because the backup is a part of a cluster backup"
+        ) from None
 
 
 def restore_past(call: Call) -> None:

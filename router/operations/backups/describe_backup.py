@@ -7,6 +7,8 @@ from catalog.backups.arns import parse_backup_arn
 from catalog.backups.descriptions import render_backup
 from catalog.backups.rows import BackupRow
 from datamodel.api.requests.backups import DescribeBackupInput
+from router.access.authorisation import authorise
+from router.access.permissions.backups import check_table_of_part
 from router.call import Call
 from router.operations.backups.backup_access import if_shown_here, named_backup
 from router.tables.management import fetch_or_recall_row
@@ -22,4 +24,5 @@ async def handle(request: DescribeBackupInput, call: Call) -> Mapping[str, Any]:
             await fetch_or_recall_row(BackupRow, arn.id, call, stretch), stretch, call
         )
     backup = named_backup(row, arn, call)
+    authorise(check_table_of_part, call, "dynamodb:DescribeTable", call.services.region, backup)
     return {"BackupDescription": render_backup(backup, arn.region, account_id)}

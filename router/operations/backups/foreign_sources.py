@@ -18,7 +18,11 @@ from catalog.json_rows import table_of_text
 from catalog.strong_tables.archives import replica_regions
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.access.authorisation import authorise, is_checked
-from router.access.permissions.backups import check_foreign_table, check_unasked_table
+from router.access.permissions.backups import (
+    check_foreign_table,
+    check_restore_of_part,
+    check_unasked_table,
+)
 from router.call import Call
 from router.operations.backups.backup_access import arn_text, named_backup
 from router.operations.backups.restoring import Source
@@ -33,6 +37,7 @@ async def foreign_backup(arn: Arn, call: Call) -> Source:
     """Another region's backup.
 
     Raises:
+        AccessDeniedError: It is a part of a cluster backup, which the caller may not restore.
         BackupNotFoundError: The store does not have it; the text says so if the store is not shared.
         ServiceUnavailableError: The store does not answer.
     """
@@ -43,6 +48,7 @@ async def foreign_backup(arn: Arn, call: Call) -> Source:
             key = backup_key(prefix, arn.id)
             with suppress(NoSuchObject):
                 backup = named_backup((await listing.read_backup(store, key)).row, arn, call)
+                authorise(check_restore_of_part, call, arn.region, backup)
                 moment = Moment(0, backup.at_us, backup=key)
                 return Source(arn.region, table_of_text(backup.table), moment, text)
     raise missing

@@ -12,6 +12,8 @@ from catalog.backups.wording import invalid_request
 from catalog.json_rows import table_of_text
 from catalog.strong_tables.archives import is_shown_in
 from datamodel.api.requests.backups import RestoreTableFromBackupInput
+from router.access.authorisation import authorise
+from router.access.permissions.backups import check_restore_of_part
 from router.call import Call
 from router.operations.backups.backup_access import arn_text, fetch_backup
 from router.operations.backups.foreign_sources import foreign_backup
@@ -47,6 +49,9 @@ def _is_of_strong_table(arn: Arn, call: Call) -> bool:
 
 async def _own_backup(arn: Arn, call: Call) -> Source:
     (cluster, backup), text = await fetch_backup(arn, call), arn_text(arn, call)
+    # (A strong table's backup can be named by the ARN of any region.)
+    for region in dict.fromkeys((call.services.region, arn.region)):
+        authorise(check_restore_of_part, call, region, backup)
     check_is_available(backup, text)
     moment = Moment(backup.table_id, backup.at_us, backup=backup.manifest)
     # The new version forces a concurrent DeleteBackup that has already checked for restores to check again.
