@@ -111,6 +111,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         replicas: ReplicaSurvey,
         advisor: Callable[[], "Advisor"],
         slow_requests: SlowRequestReader,
+        may_scan: Callable[[str], bool],
         usage: UsageReader | None = None,
         past: PastReads | None = None,
         stretch: StretchConnection | None = None,
@@ -126,7 +127,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         Region and account number appear in ARNs. The clock gives Unix seconds. `open_channel` opens channels to
         other regions, as `channels.open_channel` does. Without `access`, no caller is checked. Without
         `encryption`, the status says nothing about it. `inspect` opens an inspection of all processes, and takes
-        its timeout in seconds.
+        its timeout in seconds. `may_scan` says whether the running call may read the table of a name.
         """
         self.admin_context = admin_context
         self.access = access
@@ -138,6 +139,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         self.advisor = advisor
         self._usage = usage
         self.past = past
+        self._may_scan = may_scan
         self.slow_requests = slow_requests
         self.inspect = inspect
         self._store_replacement = store_replacement
@@ -297,7 +299,9 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         status = await self._status(view, reports, request.table_name, {})
         keys = KeyReader(self._catalog, self._client)
-        answer = await hot_partitions(self._nodes, keys, view, status.partitions, request)
+        answer = await hot_partitions(
+            self._nodes, keys, view, status.partitions, request, self._may_scan
+        )
         answer.tables.extend(table_uses(view, await fetch_usage(self._client), request.table_name))
         return answer
 
@@ -519,7 +523,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
     ) -> admin_pb2.Triggers:
         """Say how far behind triggers are, and what has failed."""
         await self._view_with("", context)
-        return await self.triggers.describe(request, context)
+        return await self.triggers.describe(request, context, self._may_scan)
 
     async def ReadAuditTable(  # noqa: N802
         self, request: admin_pb2.ReadAuditTableRequest, context: Any

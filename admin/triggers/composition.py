@@ -4,12 +4,14 @@ The code that runs them is imported only when the cluster has a function or a tr
 for it in memory or start-up time.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 from msgspec import msgpack
 
+from admin.control.access.item_reads import NEEDS_SCAN
 from admin.control.features import Feature
 from admin.triggers.context import TriggerContext, all_triggers
 from admin.triggers.reconciler import TriggerReconciler
@@ -98,12 +100,25 @@ class TriggersFeature(Feature):
         return await answer(self._context, self._working().functions, message)
 
     async def describe(
-        self, request: admin_pb2.DescribeTriggersRequest, call: Any
+        self, request: admin_pb2.DescribeTriggersRequest, call: Any, may_scan: Callable[[str], bool]
     ) -> admin_pb2.Triggers:
-        """Answer the admin's method `DescribeTriggers`."""
+        """Answer the admin's method `DescribeTriggers`.
+
+        A function's error can quote an item. So it is shown only if `may_scan` holds for the table's name.
+        """
         triggers = [
             each for each in describe_triggers(self._context) if each.id.startswith(request.id)
         ]
+        mappings = self._context.view.rows(MappingRow)
+        withheld = [
+            each for each in triggers if each.id in mappings and not may_scan(each.table_name)
+        ]
+        for each in withheld:
+            if each.last_error not in (
+                "",
+                each.problem,
+            ):  # a problem is never a function's own text
+                each.last_error = NEEDS_SCAN
         if not request.id:
             return admin_pb2.Triggers(triggers=triggers)
         if len(triggers) != 1:
@@ -111,12 +126,13 @@ class TriggersFeature(Feature):
                 grpc.StatusCode.NOT_FOUND, f"{len(triggers)} triggers have an id with this prefix"
             )
         try:
-            return admin_pb2.Triggers(
-                triggers=triggers, given_up=await given_up(self._context, triggers[0].id)
-            )
+            batches = await given_up(self._context, triggers[0].id)
         except HistoryUnavailable as error:
             await call.abort(grpc.StatusCode.UNAVAILABLE, str(error))
             raise
+        for batch in batches if withheld else ():
+            batch.error = batch.error and NEEDS_SCAN
+        return admin_pb2.Triggers(triggers=triggers, given_up=batches)
 
     @property
     def is_used(self) -> bool:

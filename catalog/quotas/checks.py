@@ -12,13 +12,11 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from catalog.quotas.rows import BYTES, CLUSTER, TABLE_UNITS, TABLES, UNITS, Quotas
+from catalog.tables.state_tables import ITEMS_STATE_TABLE
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import Provisioned, TableDescription, default_warm_units
 from datamodel.errors import LimitExceededError
 from datamodel.limits import TABLES_CHANGING_MAX
-
-ITEMS_STATE_TABLE: Final = "quorate-items-state"
-"""Where `quorate items` notes its progress. It takes writes in a full cluster, so that deletions run."""
 
 _EXCEEDED: Final = "Subscriber limit exceeded: "
 
@@ -97,6 +95,7 @@ def _units_of_others(
 def why_full(table_name: str, quotas: Quotas) -> str:
     """Return why a table may not get more bytes; empty if it may."""
     for prefix in quotas.full:
+        # The state of `quorate items` takes writes in a full cluster, so that deletions run.
         if table_name.startswith(prefix) and table_name != ITEMS_STATE_TABLE:
             return (
                 f"Storage quota exceeded for table {table_name}: only reads and deletions are served. "

@@ -3,16 +3,15 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from catalog.tables import state_tables
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from datamodel.items.time_to_live import EXPIRED_S_MAX
 from datamodel.plurals import counted
 
-STATE_TABLE: Final = "quorate-copy-state"
-"""The table at a target in which replicators keep their positions and leases."""
-ITEMS_STATE_TABLE: Final = "quorate-items-state"
-"""The table in which `quorate items` keeps the progress of its jobs."""
+STATE_TABLE: Final = state_tables.COPY_STATE_TABLE
+ITEMS_STATE_TABLE: Final = state_tables.ITEMS_STATE_TABLE
 UNKNOWN_OPERATION: Final = (
     "UnknownOperationException",
     "UnsupportedOperationException",

@@ -20,7 +20,7 @@ from datamodel.errors import AccessDeniedError, DynamoDBError, ServiceUnavailabl
 from datamodel.policies.documents import Policy
 from datamodel.policies.evaluation import denial_message, evaluate
 from datamodel.policies.global_keys import Circumstances
-from datamodel.policies.principals import Principal
+from datamodel.policies.principals import Principal, cluster_arn
 from datamodel.policies.variables import Context, ContextValue, tag_value
 from datamodel.signatures.claims import SignedRequest, grpc_request
 from proto import admin_pb2
@@ -91,7 +91,7 @@ class Gate:
         wall_clock: Callable[[], float],
         registry: CollectorRegistry,
     ) -> None:
-        self.resource = f"arn:aws:quorate:{region}:{account_id}:cluster"
+        self.resource = cluster_arn(region, account_id)
         self.observers: list[Callable[[AdminCall], None]] = []
         self._auth_mode = auth_mode
         self._authenticator = authenticator
@@ -147,6 +147,15 @@ class Gate:
             return tag_value(tags or {}, key) if is_tag else circumstances.get(key)
 
         return evaluate(call.principal, action, resource, look_up, policy).is_allowed
+
+    def passes(self, denial_of: Callable[[Principal, Context], str]) -> bool:
+        """Whether `require` would let the running call go on. A denial is neither counted nor reported."""
+        call = _CURRENT.get()
+        if self._mode_of(call) is not AuthMode.ENFORCE:
+            return True
+        return call.principal is not None and not denial_of(
+            call.principal, self._circumstances(call).get
+        )
 
     def require(self, denial_of: Callable[[Principal, Context], str]) -> None:
         """Demand a further permission of the running call.

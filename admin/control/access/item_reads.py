@@ -1,5 +1,6 @@
 """The permissions of an admin's call that hands out items: at least those of reading them from a router."""
 
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
@@ -12,6 +13,9 @@ from datamodel.policies.principals import Principal
 from datamodel.policies.variables import Context, ContextValue, tag_value
 from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.key_permissions import KeyPermissions
+
+NEEDS_SCAN: Final = "(shown only with dynamodb:Scan on the table)"
+"""Stands for what `ItemReads.may_scan` withholds."""
 
 _LEADING_KEYS: Final = ("dynamodb:leadingkeys", "dynamodb:firstpartitionkeyvalues")
 _OF_WHOLE_ITEMS: Final = {
@@ -44,12 +48,25 @@ class ItemReads:
 
         `table` is None if there is no such table. Raises as `Gate.require`.
         """
-        self._gate.require(partial(self._denial, operation, table_name, table, partition_key))
+        for check in self._checks(operation, table_name, table, partition_key):
+            self._gate.require(check)
+
+    def may_scan(self, table_name: str) -> bool:
+        """Whether the running call may read all of a table, and so see what others have noted of its items."""
+        checks = self._checks("Scan", table_name, self._view.tables.get(table_name), None)
+        return all(map(self._gate.passes, checks))
+
+    def _checks(
+        self,
+        operation: str,
+        table_name: str,
+        table: TableDescription | None,
+        partition_key: AttributeValue | None,
+    ) -> Iterator[Callable[[Principal, Context], str]]:
+        yield partial(self._denial, operation, table_name, table, partition_key)
         key = None if table is None or table.key_refusal else table.kms_key
         if key is not None and not key.is_managed:  # a locked table has a refusal that says more
-            self._gate.require(
-                lambda who, keys: self._key_permissions.denial(who, key, table_name, keys)
-            )
+            yield lambda who, keys: self._key_permissions.denial(who, key, table_name, keys)
 
     def _denial(
         self,

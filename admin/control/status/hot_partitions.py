@@ -1,8 +1,9 @@
 """Which partitions have most to do now, and which of their keys. Pure but for the questions to the nodes."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from admin.control.access.item_reads import NEEDS_SCAN
 from admin.control.nodes import StorageNodes
 from admin.control.tables.key_shares import (
     KEYED_PARTITIONS_MAX,
@@ -14,6 +15,7 @@ from admin.control.tables.key_shares import (
     load_of,
     told_attributes,
 )
+from catalog.tables.key_conversions import visible_name
 from catalog.tables.system_tables import is_system
 from datamodel.items.key_encoding import hashed_part
 from datamodel.items.shown_keys import shown_key
@@ -29,8 +31,12 @@ async def hot_partitions(
     view: CatalogView,
     partitions: Iterable[admin_pb2.PartitionState],
     request: admin_pb2.HotPartitionsRequest,
+    may_scan: Callable[[str], bool],
 ) -> admin_pb2.HotPartitionsResponse:
-    """The busiest partitions with their hottest keys, and the hottest partition keys of their tables."""
+    """The busiest partitions with their hottest keys, and the hottest partition keys of their tables.
+
+    A table has no keys if it is locked, or if `may_scan` says of its name that the caller may not read it.
+    """
     busy = sorted(
         (each for each in partitions if _load(each) > 0),
         key=lambda each: (-_load(each), each.group),
@@ -44,8 +50,9 @@ async def hot_partitions(
     for each in related:
         places[each.table_id, each.index_number].append(each)
     groups = [each.group for each in related[: max(len(listed), KEYED_PARTITIONS_MAX)]]
-    locked = {each.group for each in related if key_refusal(view, each.table_id)}
-    groups = [group for group in groups if group not in locked]
+    refusals = {table_id: _why_no_keys(view, table_id, may_scan) for table_id, _ in places}
+    withheld = {each.group for each in related if refusals[each.table_id]}
+    groups = [group for group in groups if group not in withheld]
     asked = max(request.keys, KEYS_ASKED) if request.keys else 0
     found = await fetch_key_shares(nodes, view.current_nodes(), groups, asked)
     items = [_largest(found.get(state.group, NO_SHARES).items, request.keys) for state in listed]
@@ -58,13 +65,20 @@ async def hot_partitions(
     attributes = await reader.attributes(wanted, told_attributes(found))
     answer = admin_pb2.HotPartitionsResponse()
     for state, hottest in zip(listed, items, strict=True):
-        shown = answer.partitions.add(state=state, key_refusal=key_refusal(view, state.table_id))
+        shown = answer.partitions.add(state=state, key_refusal=refusals[state.table_id])
         for key, share in hottest:
             shown.keys.add(key=shown_key(key, attributes[key]), share=share)
     for key, names, figures in sorted(partition_keys, key=lambda each: -each[2].load):
         figures.key = shown_key(key, only(attributes[key], names))
         answer.partition_keys.append(figures)
     return answer
+
+
+def _why_no_keys(view: CatalogView, table_id: int, may_scan: Callable[[str], bool]) -> str:
+    table = view.tables_by_id.get(table_id)
+    # (The copy that a key conversion fills has the keys of the table.)
+    is_denied = table is not None and not may_scan(visible_name(table.name))
+    return key_refusal(view, table_id) or (NEEDS_SCAN if is_denied else "")
 
 
 def _load(state: admin_pb2.PartitionState) -> float:

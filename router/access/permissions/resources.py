@@ -2,15 +2,23 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
+from catalog.tables.state_tables import STATE_TABLES, table_of_row
+from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import TableDescription, table_arn, table_name_of
 from datamodel.policies.principals import PrincipalKind
 from datamodel.policies.variables import ContextValue, tag_value
-from router.access.authorisation import ConditionKeys, check_permission
+from router.access.authorisation import ConditionKeys, PermissionDenied, check_permission
 from router.access.resource_policies import policy_of
 from router.call import Call
 from router.context import Caller
+
+_WITHOUT_ROWS: Final = (
+    "dynamodb:Describe", "dynamodb:List", "dynamodb:CreateTable", "dynamodb:DeleteTable", "dynamodb:Tag",
+    "dynamodb:Untag", "dynamodb:GetResourcePolicy", "dynamodb:PutResourcePolicy", "dynamodb:DeleteResourcePolicy",
+)  # fmt: skip
+"""How the actions begin that neither show the rows of a state table, nor have them copied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +85,45 @@ def check_table(
         arn = f"{arn}/index/{index_name}"
     policy = None if table is None else policy_of(services.catalog.view, table.table_id)
     check_permission(caller, action, arn, keys, policy)
+    if name in STATE_TABLES and table is not None and not action.startswith(_WITHOUT_ROWS):
+        check_state_rows(caller, name, None if index_name else keys.get("dynamodb:leadingkeys"))
+
+
+def check_state_rows(caller: Caller, name: str, partition_keys: ContextValue = None) -> None:
+    """Require reading the tables that some rows of a state table are about; by default, all tables.
+
+    All users of a command share its state table, and a row has keys of items. Raises as `check_permission`.
+    """
+    view = caller.services.catalog.view
+    if partition_keys and isinstance(partition_keys, tuple):
+        subjects = [table_of_row(each) for each in partition_keys]
+    else:  # the star stands for the tables that are gone
+        subjects = ["*", *(each.name for each in users_tables(view.tables.values()))]
+    for subject in dict.fromkeys(subjects):
+        if denial := _why_unreadable(caller, subject):
+            raise PermissionDenied(
+                f"{denial}. This is needed because {name} has keys of that table"
+            )
+
+
+def _why_unreadable(caller: Caller, name: str) -> str:
+    """Return the denial of a Scan if the caller may neither scan nor query a table, or any of its indexes."""
+    services, denials = caller.services, []
+    table, arn = (
+        services.catalog.view.tables.get(name),
+        table_arn(services.region, services.account_id, name),
+    )
+    policy = None if table is None else policy_of(services.catalog.view, table.table_id)
+    indexes = () if table is None else (*table.global_indexes, *table.local_indexes)
+    for resource in (arn, *(f"{arn}/index/{each.name}" for each in indexes)):
+        for action in ("dynamodb:Scan", "dynamodb:Query"):
+            try:
+                check_permission(caller, action, resource, tags_of(table), policy)
+            except PermissionDenied as denial:
+                denials.append(denial.message)
+            else:
+                return ""
+    return denials[0]
 
 
 def request_tags(request: Any) -> TagKeys:

@@ -3,12 +3,18 @@
 from typing import Final
 
 from catalog.rows import StreamRow
+from catalog.tables.state_tables import STATE_TABLES
 from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.api.requests.items import ScanInput
 from datamodel.api.stream_arns import parse_stream_arn
 from router.access.authorisation import check_permission
 from router.access.permissions.item_keys import ReadKeys
-from router.access.permissions.resources import check_table, is_root_deleting_policy, request_tags
+from router.access.permissions.resources import (
+    check_state_rows,
+    check_table,
+    is_root_deleting_policy,
+    request_tags,
+)
 from router.access.permissions.table_keys import require_decrypt
 from router.access.resource_policies import policy_of
 from router.call import Call
@@ -66,6 +72,8 @@ def check_stream(caller: Caller, name: str, label: str, stream: StreamRow | None
     for action in _TO_FOLLOW if caller.operation == "FollowStream" else (caller.operation,):
         check_permission(caller, f"dynamodb:{action}", arn, request_tags(caller.request), policy)
     if stream is not None and caller.operation in _READING_RECORDS:
+        if name in STATE_TABLES:
+            check_state_rows(caller, name)
         view = services.catalog.view
         key = customer_key_of(view, stream.table_id)
         if key is not None and not key_refusal(view, stream.table_id):  # as `require_for_table`

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from admin.control.access.gate import Gate
 from admin.control.console import survey
 from catalog.rows import ADMIN_LEASE, SettingRow
 from catalog.stored_rows import row_key
@@ -70,6 +71,7 @@ def as_text(attributes):
 @pytest.mark.parametrize(("send", "index", "expected"), TRAFFIC.values(), ids=TRAFFIC)
 @on_loop
 async def test_a_hot_key_is_named(monkeypatch, send, index, expected):
+    monkeypatch.setattr(Gate, "passes", lambda *_: True)  # the admin is called without gRPC
     monkeypatch.setattr(survey, "FRESH_S", 0)
     monkeypatch.setattr("storagenode.replicas.load.POLL_S", 1e-6)
     async with started() as db:

@@ -40,6 +40,7 @@ def scenario_with(commands):
             replicas=None,
             advisor=None,
             slow_requests=None,
+            may_scan=lambda _name: True,
         )
         server = AdminServer(api, grpc.aio.server())
         port = await server.start("127.0.0.1:0")

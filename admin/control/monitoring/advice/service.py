@@ -60,7 +60,7 @@ class Advisor:
         keys: KeyReader,
         history: History,
         may_read_rule: Callable[[str], bool],
-        may_read_hot_keys: Callable[[], bool],
+        may_read_hot_keys: Callable[[str], bool],
         *,
         stretch: StretchConnection | None,
         region: str,
@@ -76,7 +76,7 @@ class Advisor:
             keys: Names hot keys.
             history: What happened.
             may_read_rule: Whether the running call may see the keys of the insight rule with this name.
-            may_read_hot_keys: Whether the running call may see the keys that `quorate top` shows.
+            may_read_hot_keys: Whether the running call may see the keys that `quorate top` shows of this table.
             stretch: Tells the sizes of strong tables.
             region: Named in commands.
             audit_table: The table of the audit trail, whose writes nobody counts; empty if there is none.
@@ -199,7 +199,10 @@ class Advisor:
     def _hot_keys(
         self, table: TableDescription, loads: Mapping[str, list[KeyLoad]], commands: Commands
     ) -> list[Finding]:
-        now_s, shows_keys = self._wall_clock(), self._may_read_hot_keys() and not table.key_refusal
+        now_s, shows_keys = (
+            self._wall_clock(),
+            self._may_read_hot_keys(table.name) and not table.key_refusal,
+        )
         return [
             finding
             for index_name, of_part in loads.items()

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from admin.control.access.gate import Gate
 from admin.control.backups import loads
 from admin.control.backups.bucket_failures import KEY_INACCESSIBLE
 from admin.control.backups.bulk_puts import filling
@@ -284,7 +285,8 @@ async def test_the_first_copy_for_kafka_stops_and_goes_on(monkeypatch):
 
 
 @on_loop
-async def test_an_operators_views_and_checks_show_no_key_of_an_item():
+async def test_an_operators_views_and_checks_show_no_key_of_an_item(monkeypatch):
+    monkeypatch.setattr(Gate, "passes", lambda *_: True)  # the admin is called without gRPC
     async with started() as database:
         key, admin = await filled(database, **INDEX), admin_of(database)
         view, asked = admin.catalog.view, admin_pb2.HotPartitionsRequest(partitions=9, keys=9)
