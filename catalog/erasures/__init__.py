@@ -6,4 +6,5 @@ Read `rows.py` first, then `sharing.py`: what a table's row has of them, for its
 `coverage.py` says which of those can still bring erased items back.
 `strong_tables.py` has what the clusters of a table that is or was strong tell one another.
 `counts.py` has what an erasure would take, and the rules that refuse a key or a prefix.
+`hot_keys.py` keeps erased keys out of the views of metrics.
 """

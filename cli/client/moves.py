@@ -18,12 +18,25 @@ def row_of(endpoint: Endpoint, table: Members) -> Row | None:
 
 
 def row_if_allowed(endpoint: Endpoint, table: Members) -> Row | None:
-    """Return the table's row; None also for a caller whose policy allows only the table itself."""
+    """Return the table's row; None also for a caller whose policy allows only the table itself.
+
+    A caller who may read the state table, but not this table's items, is refused if there is a row.
+    """
     try:
         return row_of(endpoint, table)
     except Refused as refusal:
-        if refusal.code == "AccessDeniedException":
+        is_denied = refusal.code == "AccessDeniedException"
+        if is_denied and not _shows_row(endpoint, table["TableName"]):
             return None
+        raise
+
+
+def _shows_row(endpoint: Endpoint, name: str) -> bool:
+    try:
+        return StateTable(endpoint).has_row(name)
+    except Refused as refusal:
+        if refusal.code == "AccessDeniedException":
+            return False
         raise
 
 

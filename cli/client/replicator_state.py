@@ -283,6 +283,10 @@ class StateTable:
         item = self._item(name)
         return decode_row(item) if item else None
 
+    def has_row(self, name: str) -> bool:
+        """Whether a table has a row. Unlike `read`, this needs no permission on that table."""
+        return bool(self._item(name, ProjectionExpression=_KEY))
+
     def read_text(self, key: str) -> str:
         """Return the text of a row that is no replicator's; empty if there is none."""
         return str(self._item(key).get("note", {}).get("S", ""))
@@ -395,9 +399,11 @@ class StateTable:
         }
         return self._is_accepted("DeleteItem", request)
 
-    def _item(self, key: str) -> Members:
+    def _item(self, key: str, **members: str) -> Members:
         try:
-            answer = self._endpoint.call("GetItem", self._request(key) | {"ConsistentRead": True})
+            answer = self._endpoint.call(
+                "GetItem", self._request(key) | {"ConsistentRead": True, **members}
+            )
         except Refused as refusal:
             if refusal.code == "ResourceNotFoundException":
                 return {}

@@ -7,6 +7,8 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from catalog.erasures.hot_keys import ErasedHotKeys
+from catalog.erasures.rows import ErasureRow
 from catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_ID
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item, decode_item
@@ -51,6 +53,11 @@ def only(attributes: Item, names: Sequence[str]) -> Item:
     return {name: attributes[name] for name in names if name in attributes}
 
 
+def texts_of(attributes: Item) -> list[tuple[str, str]]:
+    """Return the name of each key attribute with its value as text."""
+    return [(name, str(text)) for name, value in attributes.items() for text in value.values()]
+
+
 class KeyReader:
     """Reads the attributes of keys of any table or index of one cluster."""
 
@@ -71,10 +78,11 @@ class KeyReader:
 
         Args:
             keys: Keyspace keys.
-            known: Attributes that requests have told. These keys are not read.
+            known: Attributes that requests have told. These keys are not read, unless an erasure has taken them:
+                then only an item that was written again may name them.
             strong: Whether the leaders are asked.
         """
-        turns, told = asyncio.Semaphore(READS_MAX), known or {}
+        turns, told = asyncio.Semaphore(READS_MAX), self._unerased(known or {})
 
         async def find(key: bytes) -> tuple[bytes, Item]:
             names = self._names(key)
@@ -91,6 +99,18 @@ class KeyReader:
                     return key, {}
 
         return dict(await asyncio.gather(*map(find, dict.fromkeys(keys))))
+
+    def _unerased(self, told: Mapping[bytes, Item]) -> dict[bytes, Item]:
+        tables, rows = self._view.tables_by_id, self._view.rows(ErasureRow).values()
+        erased = {
+            each: ErasedHotKeys(rows, tables[each])
+            for each in tables.keys() & map(table_id_of, told)
+        }
+        return {
+            key: item
+            for key, item in told.items()
+            if table_id_of(key) not in erased or not erased[table_id_of(key)].takes(texts_of(item))
+        }
 
     def _names(self, key: bytes) -> KeyNames:
         table_id = table_id_of(key)

@@ -7,14 +7,17 @@ throttled requests.
 """
 
 from collections import Counter
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
 
+from catalog.erasures.hot_keys import ErasedHotKeys
+from catalog.erasures.rows import ErasureRow
 from catalog.insight_rows import InsightRow, rules_of
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.key_names import key_names
 from runtime.history.table import HistoryTable, Record, time_key
 from runtime.history.tallies import Keys
 from services.metrics.heavy_hitters import HeavyHitters, distinct, smallest
@@ -152,12 +155,30 @@ class Contributors:
         """Return the setting and the kind of each rule that this process knows, by rule name."""
         return rules_of(self._view.rows(InsightRow).values(), self._view.tables_by_id)
 
+    def _unerased(self, row: InsightRow) -> Callable[[Record], _Stored]:
+        """Return a decoder of a rule's records that leaves out the keys which were erased later. Totals stay."""
+        if (table := self._view.tables_by_id.get(row.table_id)) is None:
+            return lambda record: _decode(record.data)
+        erased = ErasedHotKeys(self._view.rows(ErasureRow).values(), table)
+        names = key_names(table, row.index).all
+
+        def decode(record: Record) -> _Stored:
+            stored, minute_s = _decode(record.data), _minute_of(record)
+            stored.largest = [
+                each
+                for each in stored.largest
+                if not erased.takes(zip(names, each[0], strict=False), minute_s)
+            ]
+            return stored
+
+        return decode
+
     async def read(self, row: InsightRow, kind: str, start_s: float, end_s: float) -> Contributions:
         """Return a rule's contributions in the minutes that begin in [start_s, end_s)."""
-        found = Contributions()
+        found, unerased = Contributions(), self._unerased(row)
         async for page in self._table.pages(_topic(row, kind), time_key(start_s), time_key(end_s)):
             for record in page:
-                found._add(_decode(record.data), READ_KEYS_MAX)
+                found._add(unerased(record), READ_KEYS_MAX)
         return found
 
     async def each_period(
@@ -182,9 +203,10 @@ class Contributors:
         first.
         """
         whole, periods = Contributions(), dict[int, Contributions]()
+        unerased = self._unerased(row)
         async for page in self._table.pages(_topic(row, kind), time_key(start_s), time_key(end_s)):
             for record in page:
-                minute_s, stored = _minute_of(record), _decode(record.data)
+                minute_s, stored = _minute_of(record), unerased(record)
                 first_s = minute_s - (minute_s - start_s) % period_s
                 periods.setdefault(first_s, Contributions())._add(stored, 2 * CONTRIBUTORS_MAX)
                 whole._add(stored, READ_KEYS_MAX)

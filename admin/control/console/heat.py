@@ -31,6 +31,7 @@ from admin.control.tables.heat_frames import (
     hottest_keys,
     merged,
     topic_of,
+    without_erased,
 )
 from admin.control.tables.key_shares import (
     KEYED_PARTITIONS_MAX,
@@ -38,6 +39,8 @@ from admin.control.tables.key_shares import (
     fetch_key_shares,
     told_attributes,
 )
+from catalog.erasures.hot_keys import ErasedHotKeys
+from catalog.erasures.rows import ErasureRow
 from catalog.tables.system_tables import is_system
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share
@@ -203,6 +206,8 @@ class Heat(Reconciler):
         frames = [frame for frame in frames if place not in self._minutes.get(frame.start_s, ())]
         for places in self._minutes.values():
             frames += map(_decode, places.get(place, {}).values())
+        erased = ErasedHotKeys(self._catalog.view.rows(ErasureRow).values(), table)
+        frames = [without_erased(frame, erased) for frame in frames]
         columns = columns_of(frames, start_s, end_s, step_s)
         whole = merged(columns, start_s, sum(column.seconds for column in columns) or 1)
         view = self._catalog.view

@@ -79,7 +79,7 @@ class LiveHolders:
     def _requests(self, at_ms: int) -> Iterator[ErasureHolder]:
         days, audit = self._records
         if days:
-            name = "the keys, if they were among the hottest"
+            name = "hot keys, which no view shows any more, except those of global indexes"
             yield ErasureHolder(kind="history", name=name, last_ms=at_ms + days * MS_PER_DAY)
         if audit != OFF:
             name = f"{audit}: the keys, if routers ran with --audit-items"

@@ -17,12 +17,13 @@ from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
 from admin.control.tables.key_shares import NO_SHARES, KeyShares, by_partition_key, load_of
+from catalog.erasures.hot_keys import ErasedHotKeys
 from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import Item
 from datamodel.items.key_encoding import hash_share
 from datamodel.items.shown_keys import position_of, shown_key
-from runtime.cluster.key_names import KeyNames, key_names, only
+from runtime.cluster.key_names import KeyNames, key_names, only, texts_of
 
 FRAME_S: Final = 10
 """The time that one sample of the nodes stands for."""
@@ -85,6 +86,15 @@ def decode_frame(data: bytes, table: TableDescription, index: int) -> Frame:
         count = len(key_names(table, index).partition)
         frame.partition_keys = _summed(replace(key, name=key.name[:count]) for key in frame.keys)
     return frame
+
+
+def without_erased(frame: Frame, erased: ErasedHotKeys) -> Frame:
+    """Return a frame that names no key which was erased later. Their load stays in the bands."""
+
+    def kept(keys: list[HotKey]) -> list[HotKey]:
+        return [key for key in keys if not erased.takes(key.name, frame.start_s, VALUE_LENGTH_MAX)]
+
+    return replace(frame, keys=kept(frame.keys), partition_keys=kept(frame.partition_keys))
 
 
 def hottest_keys(
@@ -169,10 +179,9 @@ def _hot_keys(
 
 
 def _name(key: bytes, found: Item) -> Name:
-    texts = [(name, str(text)) for name, value in found.items() for text in value.values()]
     return tuple(
         (name, text if len(text) <= VALUE_LENGTH_MAX else f"{text[:VALUE_LENGTH_MAX]}…")
-        for name, text in texts or [("key", shown_key(key, None))]
+        for name, text in texts_of(found) or [("key", shown_key(key, None))]
     )
 
 

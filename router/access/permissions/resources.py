@@ -85,8 +85,15 @@ def check_table(
         arn = f"{arn}/index/{index_name}"
     policy = None if table is None else policy_of(services.catalog.view, table.table_id)
     check_permission(caller, action, arn, keys, policy)
-    if name in STATE_TABLES and table is not None and not action.startswith(_WITHOUT_ROWS):
+    if name in STATE_TABLES and table is not None and _may_show_rows(action, table, keys):
         check_state_rows(caller, name, None if index_name else keys.get("dynamodb:leadingkeys"))
+
+
+def _may_show_rows(action: str, table: TableDescription, keys: ConditionKeys) -> bool:
+    """Whether an action may tell more of a state table's rows than that one exists."""
+    if action == "dynamodb:GetItem" and keys.get("dynamodb:select") == "SPECIFIC_ATTRIBUTES":
+        return keys.get("dynamodb:attributes") != (table.key_schema.partition_name,)
+    return not action.startswith(_WITHOUT_ROWS)
 
 
 def check_state_rows(caller: Caller, name: str, partition_keys: ContextValue = None) -> None:

@@ -137,6 +137,7 @@ def requests_for(state, key):
     values = {"ExpressionAttributeValues": {":key": row["pk"]}}
     return [
         ("GetItem", table | {"Key": row}),
+        ("GetItem", table | {"Key": row, "ProjectionExpression": "pk, content"}),
         ("Query", table | values | {"KeyConditionExpression": "pk = :key"}),
         ("UpdateItem", table | {"Key": row, "ReturnValues": "ALL_OLD"}),
         ("DeleteItem", table | {"Key": row, "ReturnValues": "ALL_OLD"}),

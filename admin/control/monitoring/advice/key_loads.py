@@ -14,8 +14,11 @@ from admin.control.tables.heat_frames import (
     frame_of,
     hottest_keys,
     topic_of,
+    without_erased,
 )
 from admin.control.tables.key_shares import KEYED_PARTITIONS_MAX, fetch_key_shares, told_attributes
+from catalog.erasures.hot_keys import ErasedHotKeys
+from catalog.erasures.rows import ErasureRow
 from catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.key_names import KeyReader, key_names
@@ -53,9 +56,10 @@ class KeyLoadReader:
     async def stored(self, table: TableDescription, index: int, start_s: int) -> list[KeyLoad]:
         """The loads in the finished minutes since a Unix second. Raises `HistoryUnavailable`."""
         loads: list[KeyLoad] = []
+        erased = ErasedHotKeys(self._view.rows(ErasureRow).values(), table)
         async for page in self._history.pages(topic_of(table.table_id, index), time_key(start_s)):
             for record in page:
-                loads += _loads(decode_frame(record.data, table, index))
+                loads += _loads(without_erased(decode_frame(record.data, table, index), erased))
             await asyncio.sleep(0)
         return loads
 

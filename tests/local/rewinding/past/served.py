@@ -3,7 +3,7 @@
 import io
 import json
 import uuid
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import closing, redirect_stderr, redirect_stdout
 
 from cli.backups.past import Past
 from cli.connecting import credentials as commands_key
@@ -12,6 +12,7 @@ from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.conformance.tables import create_request
 from tests.local.backups.operators import Ran
+from tests.local.permissions.harness import allow, document
 from tests.support.enforcing import ROOT_KEY
 from tests.support.keyed_tables import settled
 
@@ -34,6 +35,15 @@ class Served:
 
     def user(self, *statements):
         return self.server.new_user(f"u-{uuid.uuid4().hex[:8]}", *statements)
+
+    def role_for_functions(self):
+        """Return the ARN of a new role with which a function may do everything."""
+        name, trust = f"r-{uuid.uuid4().hex[:8]}", {"Service": "lambda.amazonaws.com"}
+        statement = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": trust}
+        with closing(self.server.client("iam")) as iam:
+            role = iam.create_role(RoleName=name, AssumeRolePolicyDocument=document(statement))
+            iam.put_role_policy(RoleName=name, PolicyName="all", PolicyDocument=document(allow()))
+        return role["Role"]["Arn"]
 
     def past(self, key=ROOT_KEY):
         return Past(

@@ -67,7 +67,12 @@ class Link:
             yield (
                 None,
                 SimpleNamespace(
-                    position=position, timestamp=time, cause=None, key=key, new=self.body
+                    position=position,
+                    timestamp=time,
+                    cause=None,
+                    key=key,
+                    new=self.body,
+                    is_erased=False,
                 ),
             )
 
