@@ -144,7 +144,7 @@ def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRec
         return
     recorded = record.timestamp, source.region
     if record.key in batch.erased and stored_version(view, record.key, source.region) > recorded:
-        # A later write has replaced the tombstone, and may go in another batch. Alone, it would make the other
+        # A later write may have replaced the tombstone, and go in another batch. Alone, it would make the other
         # region's stream show the erased item.
         batch.take(record.key, recorded, None)
         return

@@ -57,13 +57,17 @@ def finish_and_check(scene):
 
 
 def erased_while_cut_off(scene):
-    """Erase in a, and use a key again. Then reconnect the regions, but let b hear nothing of the erasure."""
+    """Erase in a, and use keys again. Then reconnect the regions, but let b hear nothing of the erasure."""
     fill(scene)
     scene.cut("a", "b")
+    write_new(scene.a, "first")  # its batch holds up the sender, which so reads the deletions late
+    scene.wait(1.0)
     erase(scene, scene.a)
     scene.until(lambda: with_secret(scene.a) == sorted(NEIGHBOURS), "not-erased")
     scene.wait(8.0)  # longer than the clocks differ
     write_new(scene.a, GONE[1])
+    write_new(scene.a, GONE[2])
+    call(scene.a, "DeleteItem", TableName=TABLE, Key={"pk": {"S": GONE[2]}})
     scene.network.lost_calls = {("a", "Exchange"), ("b", "Exchange")}
     scene.network.reconnect("a", "b")
     scene.network.reconnect("b", "a")
