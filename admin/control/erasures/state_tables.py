@@ -97,3 +97,5 @@ def _attributes(content: object) -> Iterator[tuple[str, AttributeValue]]:
                             yield name, normalise_value(each)[0]
                     case _:
                         yield from _attributes(each)
+        case _:
+            pass

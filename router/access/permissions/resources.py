@@ -121,8 +121,9 @@ def _why_unreadable(caller: Caller, name: str) -> str:
         table_arn(services.region, services.account_id, name),
     )
     policy = None if table is None else policy_of(services.catalog.view, table.table_id)
-    indexes = () if table is None else (*table.global_indexes, *table.local_indexes)
-    for resource in (arn, *(f"{arn}/index/{each.name}" for each in indexes)):
+    indexes = [] if table is None else [each.name for each in table.global_indexes]
+    indexes += [] if table is None else [each.name for each in table.local_indexes]
+    for resource in (arn, *(f"{arn}/index/{each}" for each in indexes)):
         for action in ("dynamodb:Scan", "dynamodb:Query"):
             try:
                 check_permission(caller, action, resource, tags_of(table), policy)

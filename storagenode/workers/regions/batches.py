@@ -15,7 +15,7 @@ from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY, CAUSE_REGION, 
 from proto.wire.region_messages import SentTo, Version
 from storagenode.engines.engine import TOMBSTONES, View, feed_key
 from storagenode.feed.records import decode_feed_record
-from storagenode.replicas.versions import RETRACTED, stored_version, tombstone_version
+from storagenode.replicas.versions import RETRACTED, tombstone_version
 
 RECORDS_MAX: Final = 500
 BYTES_MAX: Final = 512 << 10
@@ -142,18 +142,12 @@ def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRec
     if not source.start <= record.key < source.end:
         batch.has_gap = True
         return
-    recorded = record.timestamp, source.region
-    if record.key in batch.erased and stored_version(view, record.key, source.region) > recorded:
-        # A later write may have replaced the tombstone, and go in another batch. Alone, it would make the other
-        # region's stream show the erased item.
-        batch.take(record.key, recorded, None)
-        return
     tombstone = view.get(TOMBSTONES + record.key)
     if tombstone is None:
         return  # it was forgotten because no region has the item any more
     timestamp, region = tombstone_version(tombstone)
     batch.has_gap |= record.cause == CAUSE_ERASURE and region == RETRACTED
-    if (
-        timestamp <= record.timestamp
-    ):  # else a later deletion has replaced it, and is sent in its turn
+    # A later deletion that has replaced it is sent in its turn. After an erasure that is too late: the write before
+    # it would make the other region's stream show the erased item.
+    if timestamp <= record.timestamp or record.key in batch.erased:
         batch.take(record.key, (timestamp, region or source.region), None)

@@ -1,5 +1,6 @@
 """No region's stream shows an item that an erasure takes, in whichever order the region hears of things."""
 
+from dataclasses import replace
 from unittest import mock
 
 import pytest
@@ -109,6 +110,10 @@ def test_each_stream_has_only_the_keys_of_erased_items(script):
     play(script, 0, letters="ab")
 
 
+def as_an_expiry(view, partition, batch, record, take=batches._take_expiry):
+    take(view, partition, replace(batch, erased=set()), record)
+
+
 @pytest.mark.parametrize(
     ("script", "planted"),
     [
@@ -116,7 +121,7 @@ def test_each_stream_has_only_the_keys_of_erased_items(script):
             deletions_come_first,
             rewritten(Evaluator, "_evaluate_versions", "frozenset(request.erased)", "()"),
         ),
-        (deletions_come_first, (batches, "stored_version", lambda *_: (0, 0))),
+        (deletions_come_first, (batches, "_take_expiry", as_an_expiry)),
         (a_repair_comes_first, (source, "_may_replace_erased", lambda *_: False)),
     ],
 )
