@@ -15,6 +15,7 @@
     regions/     three clusters that replicate to one another
     strong/      three regions and the stretch cluster of their strong tables
     archives/    a table that is archived and restored under faults
+    erasures/    erasures among writes, restores and regions that are away
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
     mixed/       transactions and global tables under events that the seed draws
     history/     what clients asked and were told, from which checkers learn the right answers
