@@ -125,12 +125,21 @@ def _source_of(global_id: str) -> str:
     return global_id.partition(".")[0]
 
 
+def _global_ids(table: TableDescription) -> tuple[str, ...]:
+    """Return the ids under which a table was strong.
+
+    An eventual replica that 1.0.0rc2 made has those of its source, which is another table once the two have parted.
+    """
+    is_inherited = table.strong is None and (table.converted_ms or 0) < table.created_ms
+    return () if is_inherited and table.replication is None else table.former_global_ids
+
+
 def lacks_history(table: TableDescription) -> bool:
     """Whether a table has had conversions that its lineage lacks, since they were made before 1.0.0rc3."""
     known = uuids_of(table).union(*(each.uuids for each in table.lineage.ancestors))
     times_strong = sum(each.cluster == STRETCH for each in table.lineage.former)
-    return times_strong < len(table.former_global_ids) or any(
-        _source_of(each) not in known for each in table.former_global_ids
+    return times_strong < len(_global_ids(table)) or any(
+        _source_of(each) not in known for each in _global_ids(table)
     )
 
 
@@ -145,7 +154,7 @@ def with_history(
     A region that only a global id hints at may be any of the stretch cluster's `regions`. What the table was
     restored from is no part of it, though a restored strong table keeps the global id.
     """
-    secret, ids = table.key_schema.secret, set(table.former_global_ids)
+    secret, ids = table.key_schema.secret, set(_global_ids(table))
     others = {uuid for each in table.lineage.ancestors for uuid in each.uuids}
     texts = {row.table_id: row.table for row in backups if row.table_name == table.name}
     # Each time as a strong table: its global id if that is known, and its TableIds by cluster.
@@ -199,6 +208,14 @@ def is_copy(row: ErasureRow, cluster: str) -> bool:
 def copy_of(row: ErasureRow, replica: TableDescription | None = None) -> ErasureRow:
     """Return a record for another catalog. `replica` is that region's row of the record's strong table."""
     return replace(row if replica is None else with_identity(row, replica), version=1)
+
+
+def with_pasts_of(row: ErasureRow, other: ErasureRow, region: str) -> ErasureRow:
+    """Return the next version of an eventual replica's record, with the history that another replica knows."""
+    here = (e.uuid for e in other.pasts if e.cluster == region and not e.is_ancestor)
+    pasts = tuple(dict.fromkeys((*row.pasts, *other.pasts)))
+    uuids = tuple(sorted({*row.uuids, *here}))
+    return replace(row, uuids=uuids, pasts=pasts, version=row.version + 1)
 
 
 def stand_in(row: ErasureRow, known: Sequence[KnownTable]) -> TableDescription | None:

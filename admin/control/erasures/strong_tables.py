@@ -19,6 +19,7 @@ from catalog.backups.rows import BackupRow
 from catalog.cluster_version import SETTING as VERSION_SETTING
 from catalog.cluster_version import Version
 from catalog.erasures.rows import ErasureRow, ProgressRow, deletes_from, is_of, row_name
+from catalog.erasures.sharing import regions_without_cut
 from catalog.erasures.strong_tables import (
     HOLDERS_MAX,
     ReceiptRow,
@@ -26,13 +27,14 @@ from catalog.erasures.strong_tables import (
     copy_of,
     is_copy,
     receipt_name,
+    with_pasts_of,
 )
 from catalog.rows import PartitionRow, SettingRow, TableRow
 from catalog.strong_tables.regions import STRETCH, stretch_regions
 from catalog.tables.table_descriptions import MS_PER_DAY
 from proto.admin_pb2 import ErasureHolder, ErasureRelative
 from runtime.archive.formats import Damaged
-from runtime.cluster.catalog import CatalogClient, insert, update
+from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update
 from runtime.objects.store import StoreError
 
 INTERVAL_S: Final = 3600.0
@@ -130,7 +132,11 @@ class Courier(Reconciler):
         self._indexes: defaultdict[str, dict[int, int]] = defaultdict(dict)
 
         def handle_progress(old: ProgressRow | None, new: ProgressRow | None) -> None:
-            if any(each is not None and each.is_settled for each in (old, new)):
+            if any(each and (each.is_swept or each.is_settled) for each in (old, new)):
+                self.schedule.wake()
+
+        def handle_record(old: ErasureRow | None, new: ErasureRow | None) -> None:
+            if old is not None and new is not None and len(new.regions) > 1 and clusters_of(new):
                 self.schedule.wake()
 
         def handle_backup(_old: BackupRow | None, new: BackupRow | None) -> None:
@@ -158,6 +164,7 @@ class Courier(Reconciler):
             each.watch(ProgressRow, handle_progress)
             each.watch(SettingRow, handle_setting)
             each.subscribe_to_loads(self.schedule.wake)
+        self._catalog.watch(ErasureRow, handle_record)
         self._catalog.watch(BackupRow, handle_backup)
         self._catalog.watch(TableRow, handle_table)
         self._catalog.watch(PartitionRow, handle_partition)
@@ -176,25 +183,30 @@ class Courier(Reconciler):
         self._indexes.clear()
 
     async def reconcile(self) -> None:
-        """Give each catalog the ended records that only the other has, and then confirm them."""
-        for source, target in ((self._stretch, self._catalog), (self._catalog, self._stretch)):
-            for row, _ in _ended(source):
-                if row_name(row) not in target.view.rows(ErasureRow):
-                    copy = copy_of(row, self._replica(row) if target is self._catalog else None)
-                    settled = ProgressRow(
-                        row.table_name, row.erasure_id, is_sent=True, is_settled=True
-                    )
-                    # A cluster that has lost its own record was set back, and must delete again.
-                    name = STRETCH if target is self._stretch else self._context.region
-                    await target.write([insert(copy), *[insert(settled)] * is_copy(row, name)])
+        """Give each catalog the swept records that only the other has, and then confirm them."""
+        for row, _ in _swept(self._stretch):
+            await self._learn(row)
+        for row, _ in _swept(self._catalog):
+            if row_name(row) not in self._stretch.view.rows(ErasureRow):
+                await self._stretch.write(_insertion(copy_of(row), STRETCH))
         by_name = defaultdict[str, list[tuple[ErasureRow, ProgressRow]]](list)
-        for row, progress in _ended(self._catalog):
+        for row, progress in _swept(self._catalog):
             await self._owe_rewrite(row, progress)
             if self._context.region in clusters_of(row):
                 by_name[row.table_name].append((row, progress))
         for _, erasures in sorted(by_name.items()):
             for (row, _), remains in zip(erasures, await self._find_remains(erasures), strict=True):
                 await self._confirm(row, remains)
+
+    async def _learn(self, row: ErasureRow) -> None:
+        view, region = self._catalog.view, self._context.region
+        table = view.tables.get(row.table_name)
+        if (known := view.rows(ErasureRow).get(row_name(row))) is not None:
+            if known.uuids and not clusters_of(row) <= clusters_of(known):
+                await self._catalog.write([update(with_pasts_of(known, row, region))])
+        # An eventual replica makes its own record, once the other regions' settings bring the erasure.
+        elif is_copy(row, region) or table is None or table.replication is None:
+            await self._catalog.write(_insertion(copy_of(row, self._replica(row)), region))
 
     def _replica(self, row: ErasureRow) -> TableRow | None:
         """Return this region's row of the strong table from which a record has deleted."""
@@ -250,14 +262,24 @@ class Courier(Reconciler):
         return ""
 
 
-def _ended(catalog: CatalogClient) -> Erasures:
-    """Return a catalog's records that concern several clusters, and whose items are deleted."""
-    progress = catalog.view.rows(ProgressRow)
-    return [
-        (row, state)
-        for name, row in sorted(catalog.view.rows(ErasureRow).items())
-        if clusters_of(row) and (state := progress.get(name)) is not None and state.is_settled
-    ]
+def _insertion(row: ErasureRow, cluster: str) -> list[RowWrite]:
+    """Return the writes that give a cluster a record. One that has lost its own was set back, and deletes again."""
+    settled = ProgressRow(row.table_name, row.erasure_id, is_sent=True, is_settled=True)
+    return [insert(row), insert(settled)] if is_copy(row, cluster) else [insert(row)]
+
+
+def _swept(catalog: CatalogClient) -> Erasures:
+    """Return a catalog's records that concern several clusters, and whose items are deleted there.
+
+    With eventual replicas a record goes out before it ends, since those regions wait for its receipts.
+    """
+    found, progress = [], catalog.view.rows(ProgressRow)
+    for name, row in catalog.view.rows(ErasureRow).items():
+        if clusters_of(row) and (state := progress.get(name)) is not None:
+            is_early = state.is_swept and len(row.regions) > 1 and not regions_without_cut(row)
+            if state.is_settled or is_early:
+                found.append((row, state))
+    return sorted(found, key=lambda each: row_name(each[0]))
 
 
 def _end_of_day(time_ms: int) -> int:

@@ -4,7 +4,7 @@ import asyncio
 import io
 import json
 import time
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from functools import cache
 from unittest import mock
 
@@ -17,15 +17,30 @@ from admin.control.erasures.eraser import Eraser
 from admin.control.erasures.strong_tables import Courier
 from admin.control.strong_tables.conversion import entering, leaving
 from catalog.cluster_version import Version
+from catalog.strong_tables.archives import is_staging
 from cli.connecting.connection import AdminTarget
 from cli.erasing.running import erase
 from cli.main import build_parser
 from cli.operating.partitions import Failed
+from router.transports.dax.cache import Entry
+from router.transports.dax.node import Node
+from tests.local.advice.past import running_past
 from tests.local.backups.bucket_jobs import lines_under, recoverable
 from tests.local.database import INDEX, STREAM, Refused, on_loop
+from tests.local.permissions.harness import allow, deny, document
+from tests.local.rewinding.past.served import Served
 from tests.local.strong_tables.in_process import make_strong, three_regions
-from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD, strong_request
-from tests.support.waiting import until
+from tests.support.erasing import erase_arguments
+from tests.support.strong_tables import (
+    HERE,
+    REGIONS,
+    REGIONS_FLAG,
+    THERE,
+    THIRD,
+    is_strong,
+    strong_request,
+)
+from tests.support.waiting import until, wait_until
 
 GONE, KEPT = ["t1#a", "t1#b"], ["t10#a", "t2#a"]
 PREFIX = "--partition-key-prefix=t1#"
@@ -41,13 +56,22 @@ class Installation:
     def admin(self, region):
         return self.db._instance.regions[region].admin
 
-    async def erase(self, region, *arguments, wait_s=30):
+    async def erase(self, region, *arguments, table="items", wait_s=30):
         """Return the exit code, and the report on the last erasure."""
         out = io.StringIO()
-        words = "erase", "items", *arguments, "--json", f"--timeout={wait_s}"
+        words = "erase", table, *arguments, "--json", f"--timeout={wait_s}"
         flags = _parser().parse_args(words)
         code = await asyncio.to_thread(erase, self._targets[region], flags, out, io.StringIO())
         return code, json.loads(out.getvalue())["erasures"][-1]
+
+    async def done(self, region):
+        """Return the report on the last erasure, once its exit code is 0."""
+
+        async def report():
+            code, found = await self.erase(region, "--report")
+            return not code and found
+
+        return await until(report)
 
     async def make_regional(self, region):
         others = [{"Delete": {"RegionName": each}} for each in REGIONS if each != region]
@@ -135,6 +159,20 @@ async def filled(**members):
         for key in GONE + KEPT:
             await db.put(key, g={"S": key})
         yield Installation(db, targets)
+
+
+@pytest.fixture
+def idle(monkeypatch):
+    """The clusters whose admins exchange no records for now."""
+    reconcile, names = Courier.reconcile, set()
+
+    async def unless_idle(courier):
+        if courier._context.region in names:
+            return courier.schedule.run_again()
+        return await reconcile(courier)
+
+    monkeypatch.setattr(Courier, "reconcile", unless_idle)
+    return names
 
 
 def backups_in(report):
@@ -247,40 +285,31 @@ async def test_the_witness_keeps_its_own_table_of_that_name():
             await all_.erase(THIRD, "--report")
 
 
-@pytest.mark.parametrize(("is_strong", "away"), [(True, HERE), (False, HERE), (False, "stretch")])
+@pytest.mark.parametrize(
+    ("stays_strong", "away"), [(True, HERE), (False, HERE), (False, "stretch")]
+)
 @on_loop
-async def test_a_cluster_that_has_not_learnt_the_record_is_named(monkeypatch, is_strong, away):
-    reconcile, idle = Courier.reconcile, {away}
-
-    async def unless_idle(courier):
-        if courier._context.region in idle:
-            return courier.schedule.run_again()
-        return await reconcile(courier)
-
-    monkeypatch.setattr(Courier, "reconcile", unless_idle)
+async def test_a_cluster_that_has_not_learnt_the_record_is_named(idle, stays_strong, away):
+    idle.add(away)
     async with filled() as all_:
         regional = await all_.back_up(HERE, "regional")
         await make_strong(all_.db)
-        if not is_strong:
+        if not stays_strong:
             await all_.make_regional(THERE)
         code, report = await all_.erase(THERE, PREFIX, "--max-items=2", wait_s=2)
         assert (code, report["left"]) == (4, 0), report
         assert away in report["waits_for"]
         idle.clear()
-
-        async def code():
-            return (await all_.erase(THERE, "--report"))[0]
-
-        await until(lambda: _equals(code(), 0))
+        await all_.done(THERE)
         assert await all_.restored(HERE, regional) == KEPT
 
 
-@pytest.mark.parametrize("is_strong", [False, True])
+@pytest.mark.parametrize("stays_strong", [False, True])
 @on_loop
-async def test_an_erasure_and_a_conversion_refuse_each_other(is_strong):
+async def test_an_erasure_and_a_conversion_refuse_each_other(stays_strong):
     async with filled() as all_:
         db, request = all_.db, strong_request("items")
-        if is_strong:
+        if stays_strong:
             await make_strong(db)
             others = [{"Delete": {"RegionName": each}} for each in (THERE, THIRD)]
             request = {"TableName": "items", "ReplicaUpdates": others}
@@ -301,12 +330,12 @@ async def test_an_erasure_and_a_conversion_refuse_each_other(is_strong):
         assert await db.keys(ConsistentRead=True) == KEPT
 
 
-@pytest.mark.parametrize("is_strong", [False, True])
+@pytest.mark.parametrize("stays_strong", [False, True])
 @on_loop
-async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, is_strong):
+async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, stays_strong):
     async with filled() as all_:
         await make_strong(all_.db)
-        if not is_strong:
+        if not stays_strong:
             await all_.make_regional(HERE)
         view = all_.admin(HERE).stretch.catalog.view
         real = type(view).is_at_least
@@ -318,3 +347,92 @@ async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, is_str
         with pytest.raises(Failed, match="the stretch cluster needs the cluster version"):
             await all_.erase(HERE, PREFIX, "--max-items=2")
         assert await all_.db.keys() == GONE + KEPT
+
+
+@on_loop
+async def test_an_eventual_replica_waits_for_the_clusters_of_the_strong_past(idle):
+    async with filled() as all_:
+        db = all_.db
+        await make_strong(db)
+        strong = await all_.back_up(HERE, "strong")
+        await all_.make_regional(HERE)
+        await db.on_table("UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": THERE}}])
+        view = all_.admin(THERE).catalog.view
+        await until(
+            lambda: "items" in view.tables and view.tables["items"].for_clients.serves_items
+        )
+        idle.add("stretch")
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2", wait_s=4)
+        assert (code, report["left"]) == (4, 0), report
+        idle.clear()
+        for region in (THERE, HERE):
+            assert ("strong", "the stretch cluster") in backups_in(await all_.done(region))
+        assert await all_.restored(THIRD, strong.replace(HERE, THIRD)) == KEPT
+
+
+@on_loop
+async def test_a_table_that_another_region_has_restored_is_named_and_kept():
+    async with filled() as all_:
+        db = all_.db
+        await make_strong(db)
+        await all_.restored(THIRD, await all_.back_up(THIRD, "strong"), keeps=True)
+        await until(lambda: not any(map(is_staging, db.stretch.admin.catalog.view.tables.values())))
+        code, report = await all_.erase(HERE, PREFIX, "--max-items=2")
+        found = [(each["kind"], each["name"], each["region"]) for each in report["relatives"]]
+        assert (code, found) == (4, [("descendant", "copy0", THIRD)])
+        assert (await db.call("Scan", THIRD, TableName="copy0"))["Count"] == len(GONE + KEPT)
+        await all_.erase(THIRD, PREFIX, "--max-items=2", table="copy0")
+        await all_.done(HERE)
+
+
+@on_loop
+async def test_a_region_that_the_table_has_left_names_the_one_that_has_it():
+    async with filled() as all_:
+        await all_.back_up(HERE, "regional")
+        await make_strong(all_.db)
+        await all_.back_up(HERE, "strong")
+        await all_.make_regional(THERE)
+        code, report = await all_.erase(HERE, PREFIX, "--max-items=2")
+        found = [(each["kind"], each["place"]) for each in report["relatives"]]
+        assert (code, found) == (4, [("replica", THERE)]), report
+        assert await all_.db.keys(THERE) == GONE + KEPT
+        assert (await all_.erase(THERE, PREFIX, "--max-items=2"))[0] == 0
+        await all_.done(HERE)
+
+
+@on_loop
+async def test_every_regions_dax_forgets_the_items():
+    async with filled() as all_:
+        await make_strong(all_.db)
+        routers = [all_.db.router(region) for region in REGIONS]
+        nodes = [Node(each.services, each.dispatch) for each in routers]
+        try:
+            for node in nodes:
+                with node.cache.flight([b"key"]) as flight:
+                    node.cache.put(flight, b"key", Entry(b"item", 0.0))
+                assert node.cache.get(b"key", 0.0, 60.0) is not None
+            assert (await all_.erase(HERE, PREFIX, "--max-items=2"))[0] == 0
+            assert [node.cache.get(b"key", 0.0, 60.0) for node in nodes] == [None] * 3
+        finally:
+            for node in nodes:
+                node.task.cancel()
+
+
+def test_the_regions_own_policy_of_the_table_decides(tmp_path):
+    with running_past(tmp_path, REGIONS_FLAG, days=0) as server:
+        server.reach_the_present()
+        served = Served(server)
+        with closing(served.dynamodb) as dynamodb:
+            table = served.table()
+            dynamodb.put_item(TableName=table, Item={"pk": {"S": "gone"}})
+            arn = dynamodb.update_table(**strong_request(table))["TableDescription"]["TableArn"]
+            wait_until(lambda: is_strong(dynamodb.describe_table(TableName=table)["Table"]), 60)
+            key, words = served.user(allow()), erase_arguments(table, keys=["gone"])
+            denial = deny("dynamodb:DeleteItem", arn, Principal="*")
+            dynamodb.put_resource_policy(ResourceArn=arn, Policy=document(denial))
+            refused = served.quorate(*words, key=key)
+            assert (refused.code, "dynamodb:DeleteItem" in refused.err) == (1, True), refused
+            assert dynamodb.scan(TableName=table, ConsistentRead=True)["Count"] == 1
+            dynamodb.delete_resource_policy(ResourceArn=arn)
+            assert served.quorate(*words, key=key).code == 0
+            assert dynamodb.scan(TableName=table, ConsistentRead=True)["Count"] == 0
