@@ -18,6 +18,7 @@ from admin.control.erasures.strong_tables import Courier
 from admin.control.strong_tables.conversion import entering, leaving
 from catalog.cluster_version import Version
 from catalog.strong_tables.archives import is_staging
+from cli.backups.running import run
 from cli.connecting.connection import AdminTarget
 from cli.erasing.running import erase
 from cli.main import build_parser
@@ -63,6 +64,12 @@ class Installation:
         flags = _parser().parse_args(words)
         code = await asyncio.to_thread(erase, self._targets[region], flags, out, io.StringIO())
         return code, json.loads(out.getvalue())["erasures"][-1]
+
+    async def in_stretch(self, *words):
+        """Run a command on backups in the stretch cluster, which must succeed."""
+        flags, said = _parser().parse_args(words), io.StringIO()
+        code = await asyncio.to_thread(run, self._targets["stretch"], flags, said, said)
+        assert code == 0, said.getvalue()
 
     async def done(self, region):
         """Return the report on the last erasure, once its exit code is 0."""
@@ -151,8 +158,8 @@ class Installation:
 async def filled(**members):
     async with three_regions() as db, AsyncExitStack() as stack:
         targets = {}
-        for name, region in db._instance.regions.items():
-            server = AdminServer(region.admin.api, grpc.aio.server())
+        for name, cluster in {**db._instance.regions, "stretch": db.stretch}.items():
+            server = AdminServer(cluster.admin.api, grpc.aio.server())
             targets[name] = AdminTarget(f"127.0.0.1:{await server.start('127.0.0.1:0')}")
             stack.push_async_callback(server.stop, 0)
         await recoverable(db, **members)
@@ -263,6 +270,24 @@ async def test_a_table_that_was_strong_is_erased_from_all_its_pasts(monkeypatch,
                 assert await all_.restored(region, strong.replace(THIRD, region)) == KEPT
         later = await all_.back_up(HERE, "later")
         assert await db.keys() == await all_.restored(HERE, later) == [GONE[0], *KEPT]
+
+
+@pytest.mark.parametrize("stays_strong", [False, True])
+@on_loop
+async def test_the_stretch_clusters_own_backup_leaves_the_items_out(stays_strong):
+    async with filled() as all_:
+        await make_strong(all_.db)
+        await all_.in_stretch("backup", "whole")
+        if not stays_strong:
+            await all_.make_regional(THERE)
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2")
+        held = [each["name"] for each in report["holders"] if each["kind"] == "cluster backup"]
+        assert (code, [name.partition(" ")[0] for name in held]) == (0, ["whole"]), report
+        await all_.in_stretch("restore", "--table=items", "--backup=whole", "--to=again")
+        view = all_.admin(HERE).catalog.view
+        await until(lambda: "again" in view.tables and view.tables["again"].status == "ACTIVE")
+        items = (await all_.db.call("Scan", TableName="again"))["Items"]
+        assert sorted(item["pk"]["S"] for item in items) == KEPT
 
 
 @on_loop
