@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from datamodel.expressions.digests import RULES_CHANGED
-from datamodel.items.erased_keys import ErasureRule
+from datamodel.items.erased_keys import ErasureRule, Matcher
 from datamodel.items.items import check_body
 from datamodel.items.partial_items import open_item
 from datamodel.items.stored_items import open_record, record_size
@@ -52,7 +52,7 @@ from storagenode.replicas.leading.pending_writes import (
 )
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
-from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
+from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed, PulledWrite
 from storagenode.replicas.log_entries import ItemMutation
 from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import Remembered, TransactionChange
@@ -403,15 +403,23 @@ class Evaluator:
     def _evaluate_versions(self, request: Write) -> Effect | Refusal:
         """Evaluate another region's writes: those that are newer than the local version take effect."""
         rules, erased = request.local_indexes, frozenset(request.erased)
+        unruled = request.unruled if isinstance(request, PulledWrite) else []
+        matcher = Matcher((keys, keys) for keys in unruled)
 
         def read(key: bytes) -> Stored | None:
             found = self._stored_or_hidden(key)
-            return Hidden(*found) if found is not None and key in erased else found
+            if found is None:
+                return None
+            is_erased = key in erased
+            if unruled and not is_erased:
+                name = self._feed.partition_name
+                is_erased = bool(matcher.matching(open_item(found[0], (name,))[name]))
+            return Hidden(*found) if is_erased else found
 
         effect, rests_on = self._versions.evaluate(
             request,
             Proposed(self._overlay, self._proposals, self._draft.timestamp),
-            read if erased or self._feed.erasing else self.stored,
+            read if erased or unruled or self._feed.erasing else self.stored,
             self._feed.recorder,
             Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None,
             self._transactions.locked,

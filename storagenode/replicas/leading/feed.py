@@ -261,6 +261,12 @@ class LeaderFeed(EntryPart):
         """Return a source's progress once everything proposed is applied, and the proposal that sets it."""
         return self._sources.get(source, (NO_BATCH, 0))
 
+    @property
+    def partition_name(self) -> str:
+        """The name of the table's partition key. Only a partition with rules knows it."""
+        assert self._state.rules is not None, "the partition has rules"
+        return self._state.rules.key_names[0]
+
     def takes_note(self, batch: FeedBatch) -> bool:
         """Whether a batch is in sequence and has nothing for this partition; if so, note it unlogged."""
         stands, _ = self.stands_at(batch.source)

@@ -239,6 +239,24 @@ async def test_a_strong_tables_items_come_from_nowhere(monkeypatch, is_from_rc2)
         assert (code, report["left"], report["written_later"]) == (0, 0, 1)
 
 
+@on_loop
+async def test_a_strong_tables_stream_has_only_the_keys_of_erased_items():
+    async with filled(**STREAM) as all_:
+        db = all_.db
+        await make_strong(db)
+        assert (await all_.erase(THERE, PREFIX, "--max-items=2"))[0] == 0
+        stream = {"StreamArn": (await db.on_table("DescribeTable"))["Table"]["LatestStreamArn"]}
+        removed = []
+        for shard in (await db.call("DescribeStream", **stream))["StreamDescription"]["Shards"]:
+            place = {"ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+            iterator = await db.call("GetShardIterator", **stream, **place)
+            records = (await db.call("GetRecords", **iterator))["Records"]
+            removed += [each for each in records if each["eventName"] == "REMOVE"]
+        images = sorted((each["dynamodb"]["OldImage"] for each in removed), key=str)
+        assert images == [{"pk": {"S": key}} for key in GONE]
+        assert {each["userIdentity"]["Type"] for each in removed} == {"Erasure"}
+
+
 async def _equals(found, wanted):
     return await found == wanted
 

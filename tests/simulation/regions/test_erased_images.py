@@ -1,5 +1,6 @@
 """No region's stream shows an item that an erasure takes, in whichever order the region hears of things."""
 
+import asyncio
 from dataclasses import replace
 from unittest import mock
 
@@ -9,8 +10,8 @@ from admin.control.access.gate import Gate
 from admin.control.erasures import eraser
 from admin.control.jobs import NotYet
 from storagenode.replicas.leading.evaluating import Evaluator
-from storagenode.workers.regions import batches, source
-from tests.simulation.clusters.copies import call
+from storagenode.workers.regions import batches, source, steps
+from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.patching import mutated, rewritten
 from tests.simulation.regions.restores import HOURS_S, TABLE, play
 from tests.simulation.regions.test_erasures import (
@@ -91,6 +92,31 @@ def a_repair_comes_first(scene):
     finish_and_check(scene)
 
 
+def a_region_is_set_back(scene):
+    fill(scene)
+    images = images_of(scene.b)
+    erase(scene, scene.a)
+    await_done(scene, scene.a)
+    write_new(scene.a, GONE[1])
+    scene.until(lambda: GONE[1] in items_in(scene.b), "not-sent")
+    scene.wait(2.0)  # so that only a repair brings it again
+    scene.cut("a", "b")
+    is_slow, reconcile = [True], eraser.Eraser.reconcile
+
+    async def later(self):  # the repair is to come before the admin learns of the erasure
+        while is_slow:  # noqa: ASYNC110  # the scene ends it from outside the admin's loop
+            await asyncio.sleep(0.5)
+        await reconcile(self)
+
+    with mock.patch.object(eraser.Eraser, "reconcile", later):
+        scene.bring_back(images)
+        assert set(GONE) < set(with_secret(scene.b))
+        scene.mend()
+        scene.until(lambda: with_secret(scene.b) == sorted(NEIGHBOURS), "not-repaired")
+    is_slow.clear()
+    finish_and_check(scene)
+
+
 def writes_come_before_the_sweep(scene):
     fill(scene)
     with mock.patch.object(eraser.Eraser, "_sweep", side_effect=NotYet("held back")):
@@ -104,7 +130,13 @@ def writes_come_before_the_sweep(scene):
 
 
 @pytest.mark.parametrize(
-    "script", [deletions_come_first, a_repair_comes_first, writes_come_before_the_sweep]
+    "script",
+    [
+        deletions_come_first,
+        a_repair_comes_first,
+        a_region_is_set_back,
+        writes_come_before_the_sweep,
+    ],
 )
 def test_each_stream_has_only_the_keys_of_erased_items(script):
     play(script, 0, letters="ab")
@@ -122,6 +154,7 @@ def as_an_expiry(view, partition, batch, record, take=batches._take_expiry):
             rewritten(Evaluator, "_evaluate_versions", "frozenset(request.erased)", "()"),
         ),
         (deletions_come_first, (batches, "_take_expiry", as_an_expiry)),
+        (a_region_is_set_back, (steps.Step, "_unruled_erasures", lambda *_: [])),
         (a_repair_comes_first, (source, "_may_replace_erased", lambda *_: False)),
     ],
 )
