@@ -8,6 +8,6 @@ homes.py        finds the cluster that has a table's items
 strong_tables.py  passes records between the regions and the stretch cluster
 counting.py     counts the items under some keys, before an erasure and for its report
 holders.py      what still has erased items, beside the backup store
-state_tables.py finds erased keys in the progress of commands
+state_tables.py  finds erased keys in the progress of commands
 composition.py  assembles them
 """
