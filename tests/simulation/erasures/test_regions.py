@@ -2,6 +2,7 @@
 
 import pytest
 
+from admin.control.access.gate import Gate
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
 from proto.replication_pb2 import BeatResponse
@@ -10,8 +11,10 @@ from tests.simulation.clusters.copies import images_of
 from tests.simulation.erasures.mutations import MUTATIONS
 from tests.simulation.erasures.stage import play
 from tests.simulation.options import Violation
-from tests.simulation.patching import mutated
+from tests.simulation.patching import mutated, nothing
 from tests.simulation.regions.restores import TABLE
+from tests.simulation.regions.test_erasures import await_done
+from tests.support.erasing import erase_fields
 
 ADA, UNSENT, OTHER = "t0#0", "t0#1", "t1#0"
 
@@ -140,4 +143,26 @@ def test_an_update_that_has_reached_a_region_of_1_0_0rc2_is_deleted_there():
         stage.check_table(stage.shared)
 
     with mutated(as_rc2):
+        play(script, 0, has_store=False)
+
+
+def test_an_erasure_and_the_filling_of_a_replica_do_not_wait_for_each_other():
+    def script(stage):
+        scene = stage.scene
+        table = stage.copy(stage.shared, "second")
+        stage.put(table, "a", ADA)
+        scene.network.lost_calls.add(("b", "Pull"))
+        scene.order(scene.a, "Create", "b", table.name)
+        scene.wait(4.0)
+        stage.put(table, "a", OTHER)  # this one is sent, so the replica lists it in its pulls
+        scene.wait(1.0)
+        assert scene.replicas(scene.a, table.name) == {"b": "CREATING"}
+        scene.command(scene.a, "Erase", **erase_fields(table.name, keys=[ADA]))
+        scene.wait(2.0)
+        scene.mend()
+        scene.until(lambda: scene.is_settled(scene.a, table.name), "not-filled")
+        await_done(scene, scene.a, table.name)
+        assert list(stage.scan("b", table.name)) == [OTHER]
+
+    with mutated([(Gate, "require", nothing)]):  # a scene calls admins without gRPC
         play(script, 0, has_store=False)
