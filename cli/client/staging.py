@@ -2,7 +2,8 @@
 
 `copy --replace` and `copy --transform` leave it, and `switch` removes it. Only commands look at it, never the API.
 It is the tag `TAG`, whose value has four words: `VERSION`, `masked` or `unmasked`, the source's id and the
-table's own. Tags travel with copies and restores, so a mark with another table's id counts for nothing.
+table's own. A fifth is `Mark.masked_ms`, unless that is 0. Tags travel with copies and restores, so a mark with
+another table's id counts for nothing.
 
 All functions that take an endpoint raise `CommandFailed` or `Stopped`.
 """
@@ -18,13 +19,19 @@ from cli.client.tables import UNKNOWN_OPERATION, tag_list, tags_of
 
 TAG: Final = "quorate:copy-of"
 VERSION: Final = "1"
+NOT_YET_MS: Final = 1 << 62
+"""The `Mark.masked_ms` of a table whose unmasked items are still being replaced."""
 
 
 class Mark(NamedTuple):
-    """What a table remembers. It counts as masked once a function has filled it, whatever that function does."""
+    """What a table remembers. It counts as masked once a function has filled it, whatever that function does.
+
+    A masked copy may have had unmasked items before the time `masked_ms`.
+    """
 
     source_id: str
     is_masked: bool
+    masked_ms: int = 0
 
 
 def id_of(table: Members) -> str:
@@ -50,13 +57,17 @@ def read_mark(endpoint: Endpoint, table: Members) -> Mark | None:
             f"the tag {TAG} of {_place(endpoint, table)} has version {words[0]}, and this Quorate reads"
             f" {VERSION}: use the release that wrote it"
         )
-    return Mark(words[2], words[1] != "unmasked")
+    masked_ms = words[4] if words[4:] else "0"
+    return Mark(
+        words[2], words[1] != "unmasked", int(masked_ms) if masked_ms.isdecimal() else NOT_YET_MS
+    )
 
 
 def write_mark(endpoint: Endpoint, table: Members, mark: Mark) -> bool:
     """Give a described table a mark. Returns False if the endpoint is an emulator without tags."""
     kind = "masked" if mark.is_masked else "unmasked"
-    tags = tag_list({TAG: f"{VERSION} {kind} {mark.source_id} {id_of(table)}"})
+    value = f"{VERSION} {kind} {mark.source_id} {id_of(table)} {mark.masked_ms or ''}"
+    tags = tag_list({TAG: value.rstrip()})
     try:
         # dynalite answers with a string.
         endpoint.call("TagResource", {"ResourceArn": table.get("TableArn"), "Tags": tags}, object)
@@ -87,6 +98,18 @@ def refuse_masked(endpoint: Endpoint, table: Members) -> None:
         raise CommandFailed(
             f"{_place(endpoint, table)} is a masked copy, which takes items only from `quorate copy --transform`."
             f" If it may hold unmasked ones, remove its tag {TAG}"
+        )
+
+
+def refuse_unmasked_past(endpoint: Endpoint, table: Members, at_ms: int) -> None:
+    """Refuse to put back what a masked copy had before it was masked."""
+    mark = None
+    with suppress(CommandFailed):  # whoever may read a table's past need not be shown its tags
+        mark = read_mark(endpoint, table)
+    if mark is not None and mark.is_masked and at_ms < mark.masked_ms:
+        raise CommandFailed(
+            f"{_place(endpoint, table)} is a masked copy, and was none at that time: name a later one."
+            f" If it may hold unmasked items, remove its tag {TAG}"
         )
 
 

@@ -15,7 +15,15 @@ from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Page, Scan, segments_for
-from cli.client.staging import Mark, id_of, read_mark, refuse_masked, refuse_original, write_mark
+from cli.client.staging import (
+    NOT_YET_MS,
+    Mark,
+    id_of,
+    read_mark,
+    refuse_masked,
+    refuse_original,
+    write_mark,
+)
 from cli.client.tables import (
     await_table,
     check_same_table,
@@ -187,6 +195,22 @@ class TableCopy:
         if self._is_staging:
             self._mark = read_mark(target, there)
             self._is_foreign = not (self._is_own_copy or self._is_empty())
+            if self._is_own_copy and not self._wishes.replace and self._masked_ms() == NOT_YET_MS:
+                raise CommandFailed(
+                    f"{self._new} at {target.url} has unmasked items, and some could stay: give --replace"
+                )
+
+    def _masked_ms(self) -> int:
+        """Return the time from which the target has had no unmasked item, if a function fills it now."""
+        mark = self._mark
+        if self._transform is None or not self._exists:
+            return 0
+        if mark is not None and mark.is_masked and mark.masked_ms != NOT_YET_MS:
+            return mark.masked_ms
+        return self._now_ms() if self._is_empty() else NOT_YET_MS
+
+    def _now_ms(self) -> int:
+        return int(self._target.timing.now_s() * 1000)
 
     @property
     def _is_own_copy(self) -> bool:
@@ -240,6 +264,9 @@ class TableCopy:
         self._prepare(say)
         code = 0 if self._wishes.no_items else self._fill(say, out, err)
         is_whole = code != 1
+        if is_whole and self._wishes.replace and self._mark and self._mark.masked_ms == NOT_YET_MS:
+            assert self._there is not None, "it had items"
+            write_mark(self._target, self._there, self._mark._replace(masked_ms=self._now_ms()))
         gaps = self._carry_the_rest(say, may_have_own_items=self._exists and not is_whole)
         if self._wishes.no_items:
             print(f"{self._new}: settings copied", file=out)
@@ -295,9 +322,10 @@ class TableCopy:
             raise CommandFailed(
                 f"{self._new} at {self._target.url} has been replaced or filled since it was checked"
             )
-        mark = Mark(id_of(self._table), self._transform is not None)
+        mark = Mark(id_of(self._table), self._transform is not None, self._masked_ms())
         if mark == self._mark or (self._is_foreign and not self._wishes.replace):
             return  # a table that keeps items of its own does not become a copy
+        self._mark = mark
         if not write_mark(self._target, there, mark):
             say(
                 f"cannot be marked as a copy without tags, so the next run needs --overwrite {id_of(there)}"

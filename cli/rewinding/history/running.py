@@ -18,6 +18,7 @@ from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.keys import parse_key
 from cli.client.moves import confirm_write
 from cli.client.replacing import replace_item
+from cli.client.staging import refuse_unmasked_past
 from cli.connecting.flags import find_admin
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines, version_json, version_text
@@ -142,6 +143,7 @@ class _Command:
                     "that version's time to live has passed, so the item would be deleted within seconds. Write it"
                     " with a later time instead: `quorate history --json` has each version's whole item"
                 )
+            refuse_unmasked_past(endpoint, table, at_ns // 1_000_000)
             confirm_write(endpoint, table, self.err, is_meant=flags.write_to_follower)
             is_done = replace_item(
                 endpoint, flags.table, key, newest.digest, item_of(wanted), first.rules_version
