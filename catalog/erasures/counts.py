@@ -97,8 +97,10 @@ class Count:
             return f"ends inside a word or number of {keys}"
         if match.partition_keys > 1 and match.items == self.table_items:
             return "matches the whole table"
-        # Backups can have keys that the table lacks, so any number may follow.
-        if not match.items and ends_inside_word(prefix, prefix + b"0", is_binary=self._is_binary):
+        # Backups can have keys that the table lacks, so any number may follow. Only behind a joiner do the table's
+        # keys show that none does.
+        is_shown = match.items and chr(prefix[-1]) in JOINERS
+        if not is_shown and ends_inside_word(prefix, prefix + b"0", is_binary=self._is_binary):
             return "may end inside a word or number of keys in backups"
         return ""
 

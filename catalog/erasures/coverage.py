@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 
 from catalog.erasures.relatives import Relative
-from catalog.erasures.rows import ErasureRow, is_of
+from catalog.erasures.rows import ErasureRow, is_of, is_own_past
 from catalog.tables.lineage import Ancestor
 from catalog.tables.table_descriptions import TableDescription
 
@@ -32,7 +32,7 @@ class Coverage:
         self._free_us = [dict[tuple[bytes, tuple[int, bytes]], float]() for _ in self._relatives]
         for row in records if self._relatives else ():
             is_own = is_of(row, table)
-            if not (is_own or (row.ended_us and self._is_after_fork(row))):
+            if not (is_own or (row.ended_us and self._is_after_fork(row, table))):
                 continue
             for relative, free_us in zip(self._relatives, self._free_us, strict=True):
                 frees = _frees(row, relative, last_states_us.get(relative.uuid, inf))
@@ -40,12 +40,14 @@ class Coverage:
                     name = row.keys.salt, digest
                     free_us[name] = max(free_us.get(name, 0), row.asked_us if is_own else inf)
 
-    def _is_after_fork(self, row: ErasureRow) -> bool:
+    def _is_after_fork(self, row: ErasureRow, table: TableDescription) -> bool:
         """Whether a record is not an ancestor's from before the fork, whose keys may have been used again."""
+        # A record outlives its table. One of 1.0.0rc2 has only a name, and a later one may have later TableIds.
+        known = [e.ancestor for e in self._relatives if e.known and is_of(row, e.known.table)]
         return not any(
-            is_of(row, each.known.table) and row.at_us < each.ancestor.forked_us
-            for each in self._relatives
-            if each.known and each.ancestor
+            row.at_us < each.forked_us
+            and (each in known or is_own_past(row, each.name, each.uuids))
+            for each in table.lineage.ancestors
         )
 
     def uncovered(self, row: ErasureRow) -> list[Relative]:

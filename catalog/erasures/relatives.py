@@ -128,7 +128,12 @@ def family_keys(
     With one salt, a report can tell that a relative has had an erasure of the same keys.
     """
     family = [table, *(each.known.table for each in relatives(known, table) if each.known)]
-    return [row.keys for row in records if any(is_of(row, each) for each in family)]
+    above = _ancestor_uuids(table)  # their records outlive them
+    return [
+        row.keys
+        for row in records
+        if not above.isdisjoint(row.uuids) or any(is_of(row, each) for each in family)
+    ]
 
 
 def new_record(

@@ -40,7 +40,9 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
                 "relatives": list(map(plain, checked.relatives)),
             }
             print(json.dumps(answer) if flags.json else matches, file=out)
-            return 0 if count.is_repeated else EXIT_WOULD_CHANGE
+            if not count.is_repeated:
+                return EXIT_WOULD_CHANGE
+            return EXIT_INCOMPLETE if checked.relatives else 0
         print(matches, file=err)
         if not request.HasField("max_items"):
             loss = (

@@ -98,7 +98,7 @@ COMMANDS = {
         "--yes",
         shown_by="local/encryption/test_key_conversion.py::test_the_command_needs_consent_and_a_table",
     ),
-    "erase": under_flag("--max-items", "{table} --partition-key-prefix a --yes"),
+    "erase": under_flag("--max-items", "{table} --partition-key a --yes"),
     "history": under_flag(
         "--put-back", shown_by="local/test_consent_walk.py::test_no_variable_gives_consent"
     ),

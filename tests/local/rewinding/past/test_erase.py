@@ -37,7 +37,7 @@ def erased(served, table, *arguments):
 @pytest.mark.parametrize(
     ("kind", "keys", "arguments", "left"),
     [
-        ("S", ["a", "ab", "ä", "ä#b", "b"], ["--partition-key=a", "--partition-key-prefix=ä"], ["ab", "b"]),
+        ("S", ["a", "ab", "ä", "ä#b", "b"], ["--partition-key=a", "--partition-key-prefix=ä#"], ["ab", "b", "ä"]),
         ("N", ["1", "10", "1.5"], ["--partition-key=1.0", "--partition-key=15e-1"], ["10"]),
         ("B", [b"\0", b"\0\1", b"\0\1\2"], ["--partition-key-prefix", b64encode(b"\0\1").decode()], [b"\0"]),
     ],
