@@ -187,7 +187,7 @@ def _relative_line(relative: admin_pb2.ErasureRelative) -> str:
         what, step = f"the replica in {relative.place}", "Erase there"
     elif relative.place:
         what = f"the ancestor {relative.name} in the cluster {relative.place}"
-        step = f"Erase with --ancestor {table_id}"
+        step = f"Unless this is a rehearsal, erase with --ancestor {table_id}"
         if relative.is_covered_to_fork:
             step = (
                 "It has later backups than the restored one: erase in that cluster, or delete them"
