@@ -3,12 +3,17 @@
 import json
 import os
 import uuid
+from contextlib import closing
 
 import pytest
 
 from cli.main import main
 from cli.rewinding.report import shown
 from tests.conformance.tables import create_request
+from tests.local.backups import test_erasures_by_identity as by_id
+from tests.local.backups.operators import operated
+from tests.local.backups.test_key_conversions import convert, plain_and_recoverable
+from tests.local.database import on_loop
 from tests.local.rewinding.past.test_erase import filled, keys_in
 from tests.local.rewinding.past.test_erase_relatives import (
     FIRST,
@@ -201,3 +206,61 @@ def test_a_copy_that_keeps_unmasked_items_is_not_marked_as_masked(served, tmp_pa
     assert staging.copy("--into-existing", staging.mask) == 1
     assert staging.emails() == ["real"] * 3
     assert staging.copy("--replace") == 0
+
+
+@on_loop
+async def test_erasures_before_and_after_a_key_conversion_each_take_their_own_times(tmp_path):
+    async with operated(tmp_path) as site:
+        await plain_and_recoverable(site.database)
+        await site.put("items", "ada#1", "bob#1", "eve#1")
+        arns = [await by_id.backed_up(site, "items")]
+        await by_id.restored(site, arns[0], "child")
+        await by_id.erase(site, "items", "--partition-key=ada#1", "--max-items=1")
+        await site.put("items", "ada#1")
+        arns.append(await by_id.backed_up(site, "items"))
+        await convert(site.database)
+        arns.append(await by_id.backed_up(site, "items"))
+        await by_id.erase(site, "items", "--partition-key=bob#1", "--max-items=1")
+        assert await site.keys("items") == ["ada#1", "eve#1"]
+        found = [await by_id.restored(site, arn, f"copy-{n}") for n, arn in enumerate(arns)]
+        assert found == [["eve#1"], ["ada#1", "eve#1"], ["ada#1", "eve#1"]]
+        assert (await by_id.erase(site, "items", "--report"))[0] == 4
+        keys = "--partition-key=ada#1", "--partition-key=bob#1"
+        await by_id.erase(site, "child", *keys, "--max-items=2")
+        assert (await by_id.erase(site, "items", "--report"))[0] == 0
+
+
+@on_loop
+async def test_a_new_cluster_obeys_the_erasure_of_a_table_whose_name_was_taken_since(tmp_path):
+    async with operated(tmp_path) as old:
+        await by_id.filled(old, "items")
+        await old.done("backup", "first")
+        table_id = await by_id.delete(old, "items")
+        await by_id.filled(old, "items")
+        await old.done("backup", "second")
+        assert (await by_id.erase(old, table_id, *by_id.ADA))[0] == 0
+    for backup, keys in (("first", by_id.KEPT), ("second", by_id.ALL)):
+        async with operated(tmp_path) as new:
+            await new.done("restore", backup, "--from", old.store_prefix.partition("/")[2])
+            assert await new.keys("items") == keys
+
+
+def test_an_erasure_holds_after_the_table_has_got_another_key(served):
+    table = filled(served, "S", KEYS)
+    backup = back_up(served.dynamodb, table)
+    assert ended(served, table, *FIRST) == (0, [])
+    with closing(served.server.client("kms")) as kms:
+        key = {"SSEType": "KMS", "KMSMasterKeyId": kms.create_key()["KeyMetadata"]["Arn"]}
+    served.dynamodb.update_table(TableName=table, SSESpecification={"Enabled": True, **key})
+    settled(served.dynamodb, table)
+    assert keys_in(served, restored(served, backup)) == KEYS[2:]
+
+
+def test_a_table_whose_restore_has_just_begun_lacks_the_items_or_is_named(served):
+    table, child = unarchived(served), f"t-{uuid.uuid4().hex[:8]}"
+    backup = back_up(served.dynamodb, table)
+    served.dynamodb.restore_table_from_backup(TargetTableName=child, BackupArn=backup)
+    code, _ = ended(served, table, *FIRST)
+    settled(served.dynamodb, child)
+    keys, reported = keys_in(served, child), ended(served, table, "--report")[0]
+    assert keys == KEYS[2:] or (keys, code, reported) == (KEYS, 4, 4)
