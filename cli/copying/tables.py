@@ -195,10 +195,6 @@ class TableCopy:
         if self._is_staging:
             self._mark = read_mark(target, there)
             self._is_foreign = not (self._is_own_copy or self._is_empty())
-            if self._is_own_copy and not self._wishes.replace and self._masked_ms() == NOT_YET_MS:
-                raise CommandFailed(
-                    f"{self._new} at {target.url} has unmasked items, and some could stay: give --replace"
-                )
 
     def _masked_ms(self) -> int:
         """Return the time from which the target has had no unmasked item, if a function fills it now."""
@@ -264,7 +260,8 @@ class TableCopy:
         self._prepare(say)
         code = 0 if self._wishes.no_items else self._fill(say, out, err)
         is_whole = code != 1
-        if is_whole and self._wishes.replace and self._mark and self._mark.masked_ms == NOT_YET_MS:
+        is_proven = is_whole and not (self._wishes.no_count or self._wishes.no_items)
+        if is_proven and self._mark and self._mark.masked_ms == NOT_YET_MS:
             assert self._there is not None, "it had items"
             write_mark(self._target, self._there, self._mark._replace(masked_ms=self._now_ms()))
         gaps = self._carry_the_rest(say, may_have_own_items=self._exists and not is_whole)

@@ -74,7 +74,7 @@ def add_erase(commands: Commands) -> None:
     add_consent(
         parser,
         "--allow-broad-prefix",
-        "accept a prefix that ends inside a word or number of a key, or matches the whole table",
+        "accept a prefix that may end inside a word or number of a key, or matches the whole table",
     )
     add_consent(
         parser,

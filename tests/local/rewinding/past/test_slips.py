@@ -200,12 +200,15 @@ def test_no_unmasked_version_is_put_back_into_a_masked_copy(served, tmp_path):
     assert "is a masked copy" in ran.err
 
 
-def test_a_copy_that_keeps_unmasked_items_is_not_marked_as_masked(served, tmp_path):
+def test_a_run_that_leaves_an_unmasked_item_does_not_end_the_unmasked_time(served, tmp_path):
     staging = Staging(served, tmp_path)
     assert staging.copy("--replace") == 0
     assert staging.copy("--into-existing", staging.mask) == 1
-    assert staging.emails() == ["real"] * 3
-    assert staging.copy("--replace") == 0
+    assert "real" in staging.emails()
+    mixed = now(served, staging.name)
+    assert staging.copy("--replace", staging.mask) == 0
+    ran = served.quorate("rewind", staging.name, "--to", mixed, "--yes")
+    assert (ran.code, staging.emails()) == (1, ["masked"] * 2), ran
 
 
 @on_loop
