@@ -183,12 +183,16 @@ def with_history(
     return _with_former(table, pasts)
 
 
-def with_members(row: ErasureRow, table: TableDescription) -> ErasureRow:
-    """Return a record that names every cluster which can read its table, if that is strong."""
-    if table.strong is None:
+def with_members(row: ErasureRow, table: TableDescription, suspects: Sequence[str]) -> ErasureRow:
+    """Return a record that names every cluster which can read its table, if that is strong.
+
+    `suspects` are the regions to which it may have moved as a strong table, without a trace in this one.
+    """
+    regions = (*suspects, *(e.region for e in (table.strong.replicas if table.strong else ())))
+    if not regions:
         return row
     own = past_of(table.uuid, table.key_schema.secret, _since_us(table))
-    clusters = STRETCH, *(each.region for each in table.strong.replicas)
+    clusters = dict.fromkeys((STRETCH, *regions))
     return replace(row, pasts=(*row.pasts, *(replace(own, cluster=each) for each in clusters)))
 
 
@@ -234,8 +238,13 @@ def is_passed_over(
     row: ErasureRow, table: TableDescription, cluster: str, records: Iterable[ErasureRow]
 ) -> bool:
     """Whether a live table keeps the items of a copy, because a region that it had left took it for deleted."""
-    if not (is_copy(row, cluster) and deletes_from(row, table)) or _since_us(table) > row.asked_us:
+    # Where 1.0.0rc2 has converted it, only a global id links it to its TableId in that region.
+    others = {uuid for each in table.lineage.ancestors for uuid in each.uuids}
+    sources = set(map(_source_of, _global_ids(table))) - others
+    is_same = deletes_from(row, table) if is_of(row, table) else not sources.isdisjoint(row.uuids)
+    if not (is_copy(row, cluster) and is_same) or _since_us(table) > row.asked_us:
         return False
     later = (e for e in records if e.asked_us > row.asked_us and e.keys.salt == row.keys.salt)
-    taken = (e for e in later if e.ended_us and is_of(e, table) and not is_copy(e, cluster))
+    own = (e for e in later if e.ended_us and is_of(e, table))
+    taken = (e for e in own if table.is_remote or not is_copy(e, cluster))
     return not {*row.keys.digests} <= {digest for each in taken for digest in each.keys.digests}

@@ -3,7 +3,7 @@
 The setting `ended/<global id>` has the members as they last were, and the region answers with them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Final
 
 import msgspec
@@ -33,6 +33,19 @@ def ended_record(
 def recorded_members(record: SettingRow) -> dict[str, Member]:
     """Return the members in a record, by region."""
     return msgspec.json.decode(str(record.values["members"]), type=dict[str, Member])
+
+
+def last_peers(
+    settings: Mapping[str, SettingRow], table_uuids: Container[str], global_id: str
+) -> set[str]:
+    """Return the regions that kept a table's items when its replica here ended.
+
+    That replica was of the global table with this id, or of one that it founded under one of these TableIds.
+    """
+    ids = (name.removeprefix(ENDED) for name in settings if name.startswith(ENDED))
+    own = (each for each in ids if each == global_id or each.partition(".")[0] in table_uuids)
+    members = (recorded_members(settings[ENDED + each]) for each in own)
+    return {region for each in members for region in each if not each[region].has_ended}
 
 
 def ends_later_replica(record: SettingRow, later: Member) -> bool:

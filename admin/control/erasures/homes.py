@@ -3,15 +3,14 @@
 from dataclasses import replace
 from typing import NamedTuple
 
-from admin.control.erasures.strong_tables import stretch_catalog
+from admin.control.erasures.strong_tables import stretch_catalog, with_saved_history
 from admin.control.features import AdminContext
 from admin.control.jobs import NotYet
-from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.cluster_version import Version
 from catalog.erasures.relatives import KnownTable
 from catalog.erasures.rows import ErasureRow
 from catalog.erasures.sharing import rule_of
-from catalog.erasures.strong_tables import as_seen_from, lacks_history, with_history
+from catalog.erasures.strong_tables import as_seen_from, lacks_history
 from catalog.job_kinds import MAKE_REGIONAL
 from catalog.jobs import rules_job
 from catalog.strong_tables.archives import is_converting
@@ -81,10 +80,13 @@ async def find_home(context: AdminContext, subject: KnownTable) -> Home:
         home = Home(STRETCH, stretch, context.stretch.client, stored, seen)
     if stretch is None or not (own.strong or subject.is_deleted or lacks_history(own)):
         return home
-    view = stretch.view
-    saved = view.rows(BackupRow).values(), view.rows(ArchiveRow).values()
-    regions = stretch_regions(view.settings)
-    return home._replace(table=with_history(home.table, *saved, regions))
+    return home._replace(table=with_saved_history(home.table, stretch))
+
+
+def suspect_regions(context: AdminContext, subject: KnownTable) -> tuple[str, ...]:
+    """Return the regions in which a table that looks deleted here may live on, after a time as a strong table."""
+    stretch = stretch_catalog(context)
+    return stretch_regions(stretch.view.settings) if stretch and subject.is_deleted else ()
 
 
 def why_clusters_refuse(context: AdminContext, subject: KnownTable, home: Home) -> str:
@@ -95,6 +97,8 @@ def why_clusters_refuse(context: AdminContext, subject: KnownTable, home: Home) 
         return "it is changing its MultiRegionConsistency: erase when it is ACTIVE"
     if home.stored.strong is not None and home.stored.quarantine is not None:
         return "it is in quarantine, which `quorate jobs` explains"
+    if subject.is_deleted and stretch is not None and not stretch.is_ready:
+        return "it may live on in another region, and the stretch cluster does not answer"
     if not (own.strong or own.former_global_ids or home.table != own):
         return ""
     if stretch is not None and stretch.is_ready:

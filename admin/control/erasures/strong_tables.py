@@ -15,7 +15,7 @@ from admin.control.jobs import NotYet
 from admin.control.placing.drains import disks_of
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from catalog.backups.rows import BackupRow
+from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.cluster_version import SETTING as VERSION_SETTING
 from catalog.cluster_version import Version
 from catalog.erasures.rows import ErasureRow, ProgressRow, deletes_from, is_of, row_name
@@ -27,11 +27,12 @@ from catalog.erasures.strong_tables import (
     copy_of,
     is_copy,
     receipt_name,
+    with_history,
     with_pasts_of,
 )
 from catalog.rows import PartitionRow, SettingRow, TableRow
 from catalog.strong_tables.regions import STRETCH, stretch_regions
-from catalog.tables.table_descriptions import MS_PER_DAY
+from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from proto.admin_pb2 import ErasureHolder, ErasureRelative
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import CatalogClient, RowWrite, insert, update
@@ -56,6 +57,13 @@ def stretch_catalog(context: AdminContext) -> CatalogClient | None:
     if context.stretch is not None:
         return None if context.stretch.is_apart else context.stretch.catalog
     return context.catalog if context.region == STRETCH else None
+
+
+def with_saved_history(table: TableDescription, stretch: CatalogClient) -> TableDescription:
+    """Return a table with the earlier TableIds that the stretch catalog shows."""
+    view = stretch.view
+    saved = view.rows(BackupRow).values(), view.rows(ArchiveRow).values()
+    return with_history(table, *saved, stretch_regions(view.settings))
 
 
 class Receipts:

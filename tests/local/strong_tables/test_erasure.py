@@ -97,8 +97,8 @@ class Installation:
         await until(is_available)
         return arn
 
-    async def recover(self, region):
-        switch = {"PointInTimeRecoveryEnabled": True}
+    async def recover(self, region, *, is_on=True):
+        switch = {"PointInTimeRecoveryEnabled": is_on}
         await self.db.on_table(
             "UpdateContinuousBackups", region, PointInTimeRecoverySpecification=switch
         )
@@ -392,8 +392,13 @@ async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, stays_
         assert await all_.db.keys() == GONE + KEPT
 
 
+@pytest.mark.parametrize("is_from_rc2", [False, True])
 @on_loop
-async def test_an_eventual_replica_waits_for_the_clusters_of_the_strong_past(idle):
+async def test_an_eventual_replica_waits_for_the_clusters_of_the_strong_past(
+    monkeypatch, idle, is_from_rc2
+):
+    if is_from_rc2:
+        convert_as_rc2(monkeypatch)
     async with filled() as all_:
         db = all_.db
         await make_strong(db)
@@ -428,12 +433,21 @@ async def test_a_table_that_another_region_has_restored_is_named_and_kept():
         await all_.done(HERE)
 
 
+@pytest.mark.parametrize(
+    ("has_strong_backup", "is_from_rc2"), [(True, False), (False, False), (False, True)]
+)
 @on_loop
-async def test_a_region_that_the_table_has_left_names_the_one_that_has_it():
+async def test_a_region_that_the_table_has_left_names_the_one_that_has_it(
+    monkeypatch, has_strong_backup, is_from_rc2
+):
+    if is_from_rc2:
+        convert_as_rc2(monkeypatch)
     async with filled() as all_:
         await all_.back_up(HERE, "regional")
+        await all_.recover(HERE, is_on=False)  # an archive would show the other TableIds
         await make_strong(all_.db)
-        await all_.back_up(HERE, "strong")
+        if has_strong_backup:
+            await all_.back_up(HERE, "strong")
         await all_.make_regional(THERE)
         code, report = await all_.erase(HERE, PREFIX, "--max-items=2")
         found = [(each["kind"], each["place"]) for each in report["relatives"]]
@@ -441,6 +455,26 @@ async def test_a_region_that_the_table_has_left_names_the_one_that_has_it():
         assert await all_.db.keys(THERE) == GONE + KEPT
         assert (await all_.erase(THERE, PREFIX, "--max-items=2"))[0] == 0
         await all_.done(HERE)
+
+
+@pytest.mark.parametrize("has_replica", [False, True])
+@on_loop
+async def test_a_deleted_table_names_a_replica_that_is_later_than_its_backup(has_replica):
+    async with filled() as all_:
+        db = all_.db
+        await all_.back_up(HERE, "regional")
+        await all_.recover(HERE, is_on=False)  # else the deletion leaves a backup
+        here, there = (all_.admin(region).catalog.view for region in (HERE, THERE))
+        if has_replica:
+            await db.on_table("UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": THERE}}])
+            await until(lambda: "items" in there.tables and here.tables["items"].status == "ACTIVE")
+        await db.on_table("DeleteTable")
+        await until(lambda: "items" not in here.tables)
+        code, report = await all_.erase(HERE, PREFIX, "--max-items=2")
+        found = [(each["kind"], each["place"]) for each in report["relatives"]]
+        assert (code, found) == ((4, [("replica", THERE)]) if has_replica else (0, [])), report
+        if has_replica:
+            assert await db.keys(THERE) == GONE + KEPT
 
 
 @on_loop
