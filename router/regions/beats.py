@@ -12,7 +12,12 @@ from catalog.global_tables.watching import WATCHED, Watch, Watched, after_beat, 
 from catalog.migrations.m3_stale_copies import sweep_order
 from catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
-from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
+from router.call import Call
+from router.context import Services
+from router.regions.shared_tables import region_call
+from router.tables.lookup import fetch_table
+from router.tables.management import left_s
+from runtime.cluster.catalog import WritePlan, insert, update
 
 log = logging.getLogger(__name__)
 
@@ -20,14 +25,14 @@ ATTEMPTS_MAX: Final = 3
 
 
 async def take_beat(
-    request: BeatRequest, catalog: CatalogClient, cluster_id: str, now_us: int
+    request: BeatRequest, services: Services, cluster_id: str, now_us: int
 ) -> BeatResponse:
     """Store a heartbeat durably, unless this region lacks an earlier one, and say which tables differ.
 
     Raises:
         CatalogUnavailable: It cannot be done now.
     """
-    name = WATCHED + request.region
+    catalog, name = services.catalog, WATCHED + request.region
     theirs = Watch(request.cluster_id, request.beat, stage=request.stage, found_ms=request.found_ms)
 
     async def plan() -> WritePlan[tuple[Watched, Watched, bool]]:
@@ -42,7 +47,8 @@ async def take_beat(
 
     for each in request.tables:
         if each.erasures and catalog.view.is_at_least(Version.RC3):
-            await catalog.change(partial(_learn_erasures, catalog, each), ATTEMPTS_MAX)
+            call = region_call(services, "DescribeTable", request)
+            await catalog.change(partial(_learn_erasures, call, each), ATTEMPTS_MAX)
     before, after, is_taken = await catalog.change(plan, ATTEMPTS_MAX)
     if after.found_ms != before.found_ms:
         log.warning(
@@ -61,9 +67,9 @@ async def take_beat(
     )
 
 
-async def _learn_erasures(catalog: CatalogClient, theirs: BeatRequest.Table) -> WritePlan[None]:
+async def _learn_erasures(call: Call, theirs: BeatRequest.Table) -> WritePlan[None]:
     """Store a table's erasures. This comes before the heartbeat, which lets this region's items out again."""
-    table = await catalog.fetch_table(theirs.name)
+    table = await fetch_table(theirs.name, call, left_s(call))
     ours = None if table is None or table.status == "CREATING" else table.replication
     if table is None or ours is None or ours.global_id != theirs.global_id:
         return [], None

@@ -119,7 +119,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             if len(request.region) > REGION_NAME_MAX or not is_region_name(request.region):
                 raise _Refused(_Status.INVALID_ARGUMENT, "the caller names no region")
             now_us = int(self._services.wall_clock() * 1_000_000)
-            return await take_beat(request, self._services.catalog, self._cluster_id, now_us)
+            return await take_beat(request, self._services, self._cluster_id, now_us)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
         except CatalogUnavailable as error:
