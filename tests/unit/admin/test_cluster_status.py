@@ -323,6 +323,7 @@ def test_the_service_answers_over_grpc_and_has_health():
                 "000000000000",
                 lambda: 1.0,
                 admin_context=None,
+                may_scan=None,
                 cluster_backups=None,
                 encryption=None,
                 triggers=None,

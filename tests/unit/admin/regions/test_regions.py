@@ -51,6 +51,7 @@ def scenario_with(commands):
             "000000000000",
             lambda: 1.0,
             admin_context=None,
+            may_scan=None,
             cluster_backups=None,
             encryption=None,
             triggers=None,
