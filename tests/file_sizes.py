@@ -99,18 +99,22 @@ PACKAGES = Ratchet(
     slack=300,
     advice="Delete as much as you add",
     exceptions={
-        "datamodel": Allowance(22_400, "its size when this ratchet began"),
-        "catalog": Allowance(19_000, "its size when this ratchet began"),
+        "datamodel": Allowance(22_500, "one matcher for all erasures of a table"),
+        "catalog": Allowance(20_100, "a table's lineage, and erasures across regions"),
         "services": Allowance(11_550, "its size when this ratchet began"),
         "proto": Allowance(3_850, "its size when this ratchet began"),
-        "runtime": Allowance(27_100, "its size when this ratchet began"),
+        "runtime": Allowance(27_300, "erasures that cover an ancestor's backups"),
         "raft": Allowance(7_050, "its size when this ratchet began"),
-        "router": Allowance(36_850, "its size when this ratchet began"),
-        "storagenode": Allowance(45_200, "its size when this ratchet began"),
-        "admin": Allowance(47_600, "its size when this ratchet began"),
-        "cli": Allowance(41_900, "its size when this ratchet began"),
-        "quorate": Allowance(7_300, "its size when this ratchet began"),
-        "tests": Allowance(254_400, "its size when this ratchet began"),
+        "router": Allowance(37_050, "the protection of daily backups, and large transactions"),
+        "storagenode": Allowance(
+            45_500, "large transactions, and deleting erased keys at their places"
+        ),
+        "admin": Allowance(
+            49_650, "erasures count first, follow relatives, and reach strong tables"
+        ),
+        "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),
+        "quorate": Allowance(7_350, "the client keeps to one cluster"),
+        "tests": Allowance(259_650, "erasures among relatives and regions, staging, and paces"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
         "docs": Allowance(850, "its size when this ratchet began"),
     },
