@@ -45,6 +45,7 @@ NOT_LISTED = {
         "storagenode.snapshots.snapshot_sending.CHUNK_BYTES_MIN",
         "storagenode.workers.abandoned_transactions.resolver.AT_ONCE_MAX",
         "storagenode.workers.archive.base_copies.CHANGED_BYTES_MIN",
+        "storagenode.workers.erasures.purges.SPARED_BYTES_MIN",
         "storagenode.workers.expiry.expirer.SMALL_BATCHES",
         "storagenode.workers.expiry.expirer.SMALL_ITEM_BYTES",
         "storagenode.workers.regions.pace.COPIED_BYTES_MIN",
