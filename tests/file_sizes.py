@@ -130,12 +130,12 @@ def lines_of_packages(files: Mapping[str, int]) -> Counter[str]:
 
 
 def lines_of_files() -> dict[str, int]:
-    """Count the lines of each Python file that is not generated."""
+    """Count the lines of each Python file that is neither generated nor installed by npm."""
     return {
         path.relative_to(ROOT).as_posix(): len(path.read_bytes().splitlines())
         for folder in FOLDERS
         for path in (ROOT / folder).rglob("*.py")
-        if not any(path.match(pattern) for pattern in GENERATED)
+        if "node_modules" not in path.parts and not any(map(path.match, GENERATED))
     }
 
 
