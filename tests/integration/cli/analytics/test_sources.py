@@ -19,9 +19,8 @@ ITEMS = [item(key, n=0) for key in "abcd"]
 
 def read(*places, table="things", say=pytest.fail, environment=None):
     with ExitStack() as stack:
-        snapshot = Exports([str(each) for each in places], environment or {}, stack, say).snapshot(
-            table
-        )
+        exports = Exports(list(map(str, places)), environment or {}, stack, say, lambda loss: None)
+        snapshot = exports.snapshot(table)
         return snapshot.time, sorted(map(json.loads, snapshot.items()), key=str)
 
 
