@@ -36,7 +36,9 @@ def create_salaries(world, name="salaries"):
 def back_up(world, sequence):
     """Make a cluster backup, as the schedule does if there is a sequence number."""
     admin = world.database._instance.regions[HERE].admin
-    world.run(admin.api.cluster_backups.backups.begin("", sequence))
+    # A default name has only the second, in which the backup before may have been made too.
+    name = f"scheduled-{sequence}" if sequence else "by-hand"
+    world.run(admin.api.cluster_backups.backups.begin(name, sequence))
     world.settle()
 
 
