@@ -8,11 +8,12 @@ The first is a cluster's copy of its own record. A record whose time is raised g
 The second says what an erasure takes from a past that another cluster has archived. It lies outside all clusters'
 folders, and no master key encrypts it. So a reader of that past needs no key of the cluster that has erased, and
 that cluster writes nothing to the other's folder.
+
+`erasure_bundles.py` saves readers most of these objects.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Final
 
@@ -20,7 +21,8 @@ import msgspec
 
 from catalog.erasures.rows import ErasureRow, of_past
 from catalog.tables.lineage import Past
-from runtime.access.secret_cipher import SALT_SIZE, DecryptionError, decrypt_salted, encrypt_salted
+from runtime.access.secret_cipher import DecryptionError, decrypt_salted
+from runtime.archive.erasure_bundles import Bundles, encrypted_for
 from runtime.archive.formats import (
     ERASED_PASTS,
     Damaged,
@@ -64,10 +66,7 @@ async def write_erasure(store: ObjectStore, prefix: str, row: ErasureRow, versio
     """Write a record's copies and read them back. Raises `StoreError` and `Damaged`."""
     for past in row.pasts:
         key = past_prefix(past) + row.erasure_id
-        plain = msgspec.msgpack.encode(of_past(row, past))
-        # Only equal contents get the same salt.
-        salt = blake2b(plain, key=past.record_key, digest_size=SALT_SIZE).digest()
-        encrypted = encrypt_salted(past.record_key, salt, plain, key.encode())
+        encrypted = encrypted_for(past, msgspec.msgpack.encode(of_past(row, past)), key)
         await store.put(key, encode_document(StoredErasure(VERSION, encrypted)))
         await _read(store, key, past)
     key = erasure_key(prefix, row)
@@ -138,23 +137,33 @@ class RecordReader:
             for each in newest(listed)
             if each.key not in skipped and (each.key >= first or with_earlier)
         ]
-        return await self._rows(prefix, wanted, partial(read_erasure, store), first)
+        return await self._rows(store, prefix, None, wanted, first)
 
     async def of_past(self, store: ObjectStore, past: Past) -> list[ErasureRow]:
         """Return what the erasures of other tables take from the states with a TableId."""
         prefix = past_prefix(past)
         listed = [each async for each in store.objects(prefix)]
-        return await self._rows(prefix, listed, lambda key: _read(store, key, past), prefix)
+        return await self._rows(store, prefix, past, listed, prefix)
+
+    async def bundle(self, store: ObjectStore, past: Past) -> None:
+        """Keep bundles of what `of_past` has last returned."""
+        prefix = past_prefix(past)
+        await Bundles(store, prefix, past).keep(self._read.get(prefix, {}))
 
     async def _rows(
         self,
+        store: ObjectStore,
         prefix: str,
+        past: Past | None,
         listed: Sequence[Listed],
-        read: Callable[[str], Awaitable[ErasureRow]],
         first_needed: str,
     ) -> list[ErasureRow]:
+        def read(key: str) -> Awaitable[ErasureRow]:
+            return read_erasure(store, key) if past is None else _read(store, key, past)
+
         before: Mapping[Listed, ErasureRow] = self._read.pop(prefix, {})
         rows = {each: before[each] for each in listed if each in before}
+        rows |= await Bundles(store, prefix, past).find([e for e in listed if e not in rows])
         unread = [each for each in listed if each not in rows]
         for first in range(0, len(unread), READS_AT_ONCE):
             some = unread[first : first + READS_AT_ONCE]
@@ -166,4 +175,4 @@ class RecordReader:
                     raise result
         if rows:
             self._read[prefix] = rows
-        return list(rows.values())
+        return [rows[each] for each in listed if each in rows]

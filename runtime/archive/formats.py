@@ -5,6 +5,7 @@
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
         erasures/<digest of the name>/           the records of a table's erasures (`erasure_records.py`)
+        erasure-bundles/<digest of the name>/    many of those records in each object (`erasure_bundles.py`)
         idle                                     `IdleWindows`: how far the tables without changes are
         kms/<key id>                             `KmsKey`: a built-in key
         tables/<uuid>/<window>/                  the folder of a window

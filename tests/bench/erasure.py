@@ -3,15 +3,17 @@
 One storage node has a table of `--items` items of 1 KB. `quorate erase` takes one whole key from it, again once a
 neighbour of ten times the size has come, and then from that neighbour. The rewrite of the first table's files is
 measured likewise. A second cluster reports on such a table, restores its backup and erases a key, after 5
-erasures of ten keys and after `--erasures`. A figure is the median over `--rounds`, for all server processes.
+erasures of ten keys and after `--erasures`. Both times, new clusters on its store restore that backup once each.
+A figure is the median over `--rounds`, for all server processes.
 """
 
 import argparse
 import io
 import json
+import tempfile
 import time
 from collections.abc import Callable, Iterable
-from contextlib import closing, redirect_stderr, redirect_stdout
+from contextlib import ExitStack, closing, redirect_stderr, redirect_stdout
 from itertools import chain, count
 from pathlib import Path
 from statistics import median
@@ -30,6 +32,7 @@ from tests.support import keyed_tables
 from tests.support.erasing import erase_fields
 
 FLAGS = ("--storage-nodes", "1", *UNDIVIDED)
+MASTER_KEY, BACKUP, OTHER = "5f" * 22, "first", "other"
 ITEM_BYTES = 1000
 FEW, KEYS, AT_ONCE = 5, 10, 50
 """The erasures of the first measurement, the keys of each, and how many are asked for without waiting."""
@@ -62,11 +65,15 @@ class Bench:
                 while left:
                     left = client.call("BatchWriteItem", RequestItems=left)["UnprocessedItems"]
 
-    def _erase(self, *arguments: str) -> list[dict[str, Any]]:
+    def command(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> Any:
         with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
-            code = run_command(["erase", *arguments, "--json", *self._found])
-        assert code in (0, 4), err.getvalue()  # 4 names the tables that were restored before
-        erasures = json.loads(out.getvalue())["erasures"]
+            code = run_command([*arguments, "--json", *self._found])
+        assert code in codes, err.getvalue()
+        return json.loads(out.getvalue())
+
+    def _erase(self, *arguments: str) -> list[dict[str, Any]]:
+        # 4 names the tables that were restored before.
+        erasures: list[dict[str, Any]] = self.command("erase", *arguments, codes=(0, 4))["erasures"]
         assert all(each["is_free_in_all_regions"] for each in erasures), erasures
         return erasures
 
@@ -112,9 +119,24 @@ class Bench:
 
         cost = self._measure(restore)
         for name in names:
-            pages = client.get_paginator("scan").paginate(TableName=name, Select="COUNT")
-            assert sum(page["Count"] for page in pages) == items
+            self._check_count(name, items)
         return cost
+
+    def restoring_from(self, cluster_id: str, items: int) -> Cost:
+        """Restore the table of another cluster's backup, after one of a table without erasures has warmed up."""
+
+        def restore(table: str) -> None:
+            words = "restore", BACKUP, "--from", cluster_id, "--table", table, "--to", table
+            self.command(*words)
+
+        restore(OTHER)
+        cost = self._measure(lambda: restore("table"))
+        self._check_count("table", items)
+        return cost
+
+    def _check_count(self, table: str, items: int) -> None:
+        scan = self._cluster.client().get_paginator("scan")
+        assert sum(e["Count"] for e in scan.paginate(TableName=table, Select="COUNT")) == items
 
     def _used(self) -> Cost:
         lines = (Path(f"/proc/{pid}/io").read_text().partition("wchar:")[2] for pid in self._pids)
@@ -149,18 +171,38 @@ def by_size(items: int, rounds: int) -> Iterable[tuple[str, Cost, Cost]]:
         yield "`--rewrite-now`, beside ten times the items", rewritten, beside
 
 
+def restoring_elsewhere(flags: tuple[str, ...], cluster_id: str, items: int, rounds: int) -> Cost:
+    costs = []
+    for _ in range(rounds):
+        with cluster_of(*flags) as cluster:
+            costs.append(Bench(cluster, 1).restoring_from(cluster_id, items))
+    return Cost(*map(median, zip(*costs, strict=True)))
+
+
 def by_history(items: int, erasures: int, rounds: int) -> Iterable[tuple[str, Cost, Cost]]:
-    with cluster_of(*FLAGS) as cluster:
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
+        (store := folder / "store").mkdir()
+        (key_file := folder / "master.key").write_text(MASTER_KEY)
+        key_file.chmod(0o600)
+        flags = (*FLAGS, "--backup-store", str(store), "--master-key-file", str(key_file))
+        cluster = stack.enter_context(cluster_of(*flags))
         bench = Bench(cluster, rounds)
         bench.load("table", items)
+        bench.load(OTHER, 1)
+        bench.command("backup", BACKUP)
+        (cluster_id,) = (each.parent.name for each in store.glob("*/*/clusters"))
         backup = keyed_tables.back_up(cluster.client(), "table")
         bench.erase_absent("table", range(FEW))
         report, restore = bench.reporting("table", FEW), bench.restoring(backup, items)
+        elsewhere = restoring_elsewhere(flags, cluster_id, items, rounds)
         key = bench.deleting("table")
         bench.erase_absent("table", range(FEW + rounds, erasures))
         after = f"after {erasures} erasures against {FEW}"
         yield f"a report, {after}", report, bench.reporting("table", erasures)
         yield f"a restore, {after}", restore, bench.restoring(backup, items - rounds)
+        then = restoring_elsewhere(flags, cluster_id, items - rounds, rounds)
+        yield f"a new cluster's first restore of it, {after}", elsewhere, then
         yield f"one key, {after}", key, bench.deleting("table")
 
 

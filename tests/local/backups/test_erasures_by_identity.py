@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from admin.control.backups import restore_jobs
+from admin.control.backups.erasures.records import INTERVAL_S
 from admin.control.backups.loads import Loads
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
@@ -15,9 +16,11 @@ from catalog.cluster_backups.wording import time_text
 from catalog.erasures.rows import ErasureRow
 from catalog.tables.lineage import NO_LINEAGE
 from datamodel.items.erased_keys import erased_keys
+from runtime.archive.erasure_bundles import RECORDS_MIN
 from runtime.archive.erasure_records import StoredErasure, erasure_key
 from runtime.archive.formats import ERASED_PASTS, decode_document
 from runtime.cluster.catalog import insert, update
+from runtime.objects.directory import DirectoryStore
 from runtime.process.access import READ_ONLY
 from tests.conformance.tables import create_request
 from tests.local.backups.bucket_jobs import export, recoverable, settle
@@ -167,6 +170,33 @@ async def test_a_drill_leaves_production_its_items_and_its_backups(tmp_path):
         assert await from_cluster(production, production, "nightly", "own") == (ALL, 0)
         assert await production.keys("items") == ALL
         assert not production.admin.catalog.view.rows(ErasureRow)
+
+
+@pytest.mark.parametrize("is_of_descendant", [False, True])
+@on_loop
+async def test_a_new_cluster_reads_many_records_in_one_object(
+    tmp_path, monkeypatch, is_of_descendant
+):
+    keys = [f"ada#{number}" for number in range(RECORDS_MIN)]
+    async with operated(tmp_path) as old:
+        await filled(old, "items", keys + KEPT)
+        await old.done("backup", "nightly")
+        table, named = "items", []
+        if is_of_descendant:
+            await restored(old, await backed_up(old, "items"), table := "next")
+            named = [f"--ancestor={await delete(old, 'items')}"]
+        for key in keys:
+            await erase(old, table, f"--partition-key={key}", "--max-items=1", *named)
+        await old.database.advance(INTERVAL_S + 1)
+        pattern = f"{ERASED_PASTS}bundles/*" if is_of_descendant else "*/*/erasure-bundles/*/*"
+        await passes_until(old.database, lambda: any(tmp_path.glob(pattern)))
+    async with operated(tmp_path) as new:
+        read, get = [], DirectoryStore.get
+        monkeypatch.setattr(DirectoryStore, "get", lambda it, key: read.append(key) or get(it, key))
+        assert await from_cluster(new, old, "nightly", "items") == (KEPT, len(keys))
+        assert ["bundles/" in key for key in read if "/erasure" in key or ERASED_PASTS in key] == [
+            True
+        ]
 
 
 @on_loop

@@ -5,20 +5,29 @@ from dataclasses import replace
 
 import pytest
 
-from catalog.erasures.rows import ErasureRow
+from catalog.erasures.rows import ErasureRow, of_past
+from catalog.tables.lineage import past_of
 from datamodel.items.erased_keys import erased_keys
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.archive_messages import Archived
+from runtime.archive.erasure_bundles import RECORDS_MAX, RECORDS_MIN, Bundles, StoredBundle
 from runtime.archive.erasure_records import (
     NAMED_VERSION,
     READS_AT_ONCE,
     RecordReader,
     erasure_key,
+    past_prefix,
     write_erasure,
 )
 from runtime.archive.erasures import Erased, merged
-from runtime.archive.formats import ArchivedItem, Damaged
+from runtime.archive.formats import (
+    ArchivedItem,
+    Damaged,
+    decode_document,
+    encode_document,
+    erasures_prefix,
+)
 from runtime.archive.reading import Difference
 from runtime.objects.memory import MemoryStore
 from storagenode.workers.archive.base_copies import is_due
@@ -114,5 +123,59 @@ def test_a_reader_reads_no_record_twice_and_none_that_it_is_given(monkeypatch):
         store.content[erasure_key("r/c", rows[0])] = b"damaged"
         found = await RecordReader().named(store, "r/c", "orders", 102, with_earlier=True)
         assert found == rows[1:]
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize("past", [None, past_of("ancestor", b"secret", 50)])
+@pytest.mark.parametrize(
+    ("records", "reads"),
+    [
+        (RECORDS_MIN - 1, RECORDS_MIN - 1),
+        (RECORDS_MIN, 1),
+        (RECORDS_MAX + RECORDS_MIN - 1, RECORDS_MIN),
+        (RECORDS_MAX + RECORDS_MIN, 2),
+    ],
+)
+def test_bundles_save_reads_and_hide_no_record(monkeypatch, past, records, reads):
+    store, read = MemoryStore(), []
+    prefix = past_prefix(past) if past else erasures_prefix("r/c", "orders")
+    rows = [
+        replace(ROW, erasure_id=f"e{n:03d}", at_us=100 + n, pasts=(past,) if past else ())
+        for n in range(records + 1)
+    ]
+    get = store.get
+    monkeypatch.setattr(store, "get", lambda key: read.append(key) or get(key))
+
+    async def found():
+        read.clear()
+        reader = RecordReader()
+        return await (
+            reader.of_past(store, past) if past else reader.named(store, "r/c", "orders", 0)
+        )
+
+    def expected():
+        return [of_past(row, past) for row in rows] if past else rows
+
+    async def play():
+        for row in rows[:-1]:
+            await write_erasure(store, "r/c", row, NAMED_VERSION)
+        listed, before = [each async for each in store.objects(prefix)], set(store.content)
+        await Bundles(store, prefix, past).keep(dict(zip(listed, await found(), strict=True)))
+        bundles = store.content.keys() - before
+        assert (await found(), len(read)) == (expected()[:-1], reads)
+        for key in bundles:
+            assert (
+                b"orders" in decode_document(store.content[key], StoredBundle, key).entries
+            ) != bool(past)
+
+        # One record is new, and one has other content of the same size under its key.
+        rows[0] = replace(rows[0], asked_us=1)
+        for row in (rows[0], rows[-1]):
+            await write_erasure(store, "r/c", row, NAMED_VERSION)
+        assert await found() == expected()
+        for content in (b"damaged", encode_document(StoredBundle(2, b"\x90"))):
+            store.content |= dict.fromkeys(bundles, content)
+            assert await found() == expected()
 
     asyncio.run(play())

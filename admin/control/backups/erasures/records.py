@@ -1,6 +1,7 @@
 """Keeps the records of erasures in the catalog and in the backup store, so that either can be lost or set back."""
 
 import logging
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -11,6 +12,7 @@ from admin.control.schedule import Schedule
 from catalog.cluster_version import Version
 from catalog.erasures.rows import ErasureRow, combined, row_name, rows_prefix
 from catalog.tables.lineage import Past
+from runtime.archive.erasure_bundles import Bundles
 from runtime.archive.erasure_records import (
     NAMED_VERSION,
     VERSION,
@@ -23,7 +25,7 @@ from runtime.archive.erasure_records import (
 from runtime.archive.formats import Damaged, erasures_prefix
 from runtime.archive.identity import watch_identity
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
-from runtime.objects.store import StoreError
+from runtime.objects.store import Listed, StoreError
 
 log = logging.getLogger(__name__)
 
@@ -124,6 +126,20 @@ class ErasureRecords(Reconciler):
                     if key in last:
                         raise
                 self._learnt.add(key)
+        if self._catalog.view.is_at_least(Version.RC3):
+            await self._bundle(listed, stored)
+
+    async def _bundle(self, listed: Iterable[Listed], pasts: Iterable[Past]) -> None:
+        """Bundle the copies that a comparison has read. Those that it has written wait for the next one."""
+        store, by_prefix = self._prefix.store, dict[str, dict[Listed, ErasureRow]]()
+        for each in newest(listed):
+            if (read := self._read.get(each.key)) and read[0] == each.etag:
+                prefix = erasures_prefix(self._prefix.folder, read[1].table_name)
+                by_prefix.setdefault(prefix, {})[each] = read[1]
+        for prefix, records in by_prefix.items():
+            await Bundles(store, prefix).keep(records)
+        for past in pasts:
+            await self._pasts.bundle(store, past)
 
     async def _learn(self, row: ErasureRow) -> None:
         """Enter a record into the catalog, or add what it knows to the one that is there."""
