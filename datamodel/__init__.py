@@ -10,6 +10,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     policies/                IAM's policy language: who may do what
     files/                   files of items, as exports write and imports read them
     errors.py, limits.py     every failure and every limit, once
+    copy_marks.py            the tag that says of which table a staging table is a copy
     listings.py              how the listings of all services are cut into pages
     stored_times.py          waiting periods that a wrong clock may have begun
     formatting.py            times, durations and sizes as text

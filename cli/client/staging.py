@@ -1,37 +1,18 @@
-"""The mark of a staging table: which table it is a copy of, and whether its items are masked.
+"""Reads and writes the mark of a staging table (`datamodel.copy_marks`), and refuses what it forbids.
 
-`copy --replace` and `copy --transform` leave it, and `switch` removes it. Only commands look at it, never the API.
-It is the tag `TAG`, whose value has four words: `VERSION`, `masked` or `unmasked`, the source's id and the
-table's own. A fifth is `Mark.masked_ms`, unless that is 0. Tags travel with copies and restores, so a mark with
-another table's id counts for nothing.
+`copy --replace` and `copy --transform` leave it, and `switch` removes it.
 
 All functions that take an endpoint raise `CommandFailed` or `Stopped`.
 """
 
 import hashlib
 from contextlib import suppress
-from typing import Final, NamedTuple
 
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.tables import UNKNOWN_OPERATION, tag_list, tags_of
-
-TAG: Final = "quorate:copy-of"
-VERSION: Final = "1"
-NOT_YET_MS: Final = 1 << 62
-"""The `Mark.masked_ms` of a table whose unmasked items are still being replaced."""
-
-
-class Mark(NamedTuple):
-    """What a table remembers. It counts as masked once a function has filled it, whatever that function does.
-
-    A masked copy may have had unmasked items before the time `masked_ms`.
-    """
-
-    source_id: str
-    is_masked: bool
-    masked_ms: int = 0
+from datamodel.copy_marks import TAG, VERSION, Mark, NewerMark, mark_in, tag_value
 
 
 def id_of(table: Members) -> str:
@@ -40,34 +21,36 @@ def id_of(table: Members) -> str:
     return str(table.get("TableId") or hashlib.sha256(origin.encode()).hexdigest()[:16])
 
 
+def _ids_of(table: Members) -> set[str]:
+    """Return `id_of`, and the one that a conversion of the table's keys has replaced."""
+    return {id_of(table), table.get("FormerTableId") or id_of(table)}
+
+
 def read_mark(endpoint: Endpoint, table: Members) -> Mark | None:
     """Return a described table's mark; None if it has none of its own. A caller who may not read it is refused."""
     try:
-        words = tags_of(endpoint, table).get(TAG, "").split()
+        return mark_in(tags_of(endpoint, table).get(TAG, ""), _ids_of(table))
     except Refused as refusal:
         if refusal.code in UNKNOWN_OPERATION:
             return None
         raise CommandFailed(
             f"cannot tell whether {_place(endpoint, table)} is a masked copy: {refusal}"
         ) from None
-    if id_of(table) not in words[3:]:
-        return None
-    if words[0] != VERSION:
+    except NewerMark as version:
         raise CommandFailed(
-            f"the tag {TAG} of {_place(endpoint, table)} has version {words[0]}, and this Quorate reads"
+            f"the tag {TAG} of {_place(endpoint, table)} has version {version}, and this Quorate reads"
             f" {VERSION}: use the release that wrote it"
-        )
-    masked_ms = words[4] if words[4:] else "0"
-    return Mark(
-        words[2], words[1] != "unmasked", int(masked_ms) if masked_ms.isdecimal() else NOT_YET_MS
-    )
+        ) from None
+
+
+def is_copy_of(mark: Mark | None, source: Members) -> bool:
+    """Return whether a mark names a described table as its source."""
+    return mark is not None and mark.source_id in _ids_of(source)
 
 
 def write_mark(endpoint: Endpoint, table: Members, mark: Mark) -> bool:
     """Give a described table a mark. Returns False if the endpoint is an emulator without tags."""
-    kind = "masked" if mark.is_masked else "unmasked"
-    value = f"{VERSION} {kind} {mark.source_id} {id_of(table)} {mark.masked_ms or ''}"
-    tags = tag_list({TAG: value.rstrip()})
+    tags = tag_list({TAG: tag_value(mark, id_of(table))})
     try:
         # dynalite answers with a string.
         endpoint.call("TagResource", {"ResourceArn": table.get("TableArn"), "Tags": tags}, object)
@@ -118,11 +101,18 @@ def refuse_original(source: Endpoint, table: Members, target: Endpoint, there: M
     mark = None
     with suppress(CommandFailed):  # a source need not show its tags
         mark = read_mark(source, table)
-    if mark is not None and mark.source_id == id_of(there):
+    if mark is not None and is_copy_of(mark, there):
         raise CommandFailed(
             f"{_place(source, table)} is a{' masked' * mark.is_masked} copy of {_place(target, there)}, and would"
             f" overwrite it: check --from and --to. If it is no longer a copy, remove its tag {TAG}"
         )
+
+
+def how_to_overwrite(loss: str, there: Members) -> str:
+    """Return the refusal of a loss in a described table, with the consent to it."""
+    return (
+        f"{loss}. Check --from and --to. If that is what you mean, give --overwrite {id_of(there)}"
+    )
 
 
 def _place(endpoint: Endpoint, table: Members) -> str:

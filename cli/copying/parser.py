@@ -156,8 +156,8 @@ def _add_reshaping(parser: argparse.ArgumentParser) -> None:
     add_consent(
         group,
         "--overwrite",
-        "let --replace or --transform write into the table with this TableId, although it has items and is not"
-        " marked as a copy of this source; can be repeated",
+        "write into the table with this TableId, although it has items and is not a copy of this source; can be"
+        " repeated",
         action="append",
         default=[],
         metavar="TABLE_ID",
@@ -167,8 +167,8 @@ def _add_reshaping(parser: argparse.ArgumentParser) -> None:
 def _check_reshaping(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
     if flags.filter_expression is None and (flags.names or flags.values):
         parser.error("the names and values of an expression need --filter-expression")
-    if flags.overwrite and not (flags.replace or flags.transform):
-        parser.error("--overwrite needs --replace or --transform")
+    if flags.overwrite and not (flags.replace or flags.transform or flags.into_existing):
+        parser.error("--overwrite needs --into-existing, --replace or --transform")
     if flags.replace and flags.no_count:
         parser.error("--replace finds the other items by the comparison: leave out --no-count")
     for flag in ("--transform", "--filter-expression", "--replace"):

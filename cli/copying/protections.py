@@ -11,7 +11,6 @@ from functools import cached_property, partial
 from typing import Any, Final, NamedTuple
 
 from cli.base.failures import CommandFailed
-from cli.client import staging
 from cli.client.definitions import Members, creation, index_names, stream_of
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.tables import (
@@ -27,6 +26,7 @@ from cli.client.tables import (
 )
 from cli.copying.denials import denies_by_account, lacks_denial
 from cli.copying.settings import Setting
+from datamodel import copy_marks
 from datamodel.policies.moving import UnmovablePolicy, moved_document
 
 GUARDS: Final = (Setting.AUTHENTICATION, Setting.ENCRYPTION, Setting.TAGS, Setting.POLICIES)
@@ -116,7 +116,7 @@ class _Side:
             if refusal.code in UNKNOWN_OPERATION:
                 return {}
             raise
-        return {key: value for key, value in tags.items() if key != staging.TAG}
+        return {key: value for key, value in tags.items() if key != copy_marks.TAG}
 
     def policy(self, arn: str) -> str:
         return str(self.ask("GetResourcePolicy", {"ResourceArn": arn}).get("Policy") or "")

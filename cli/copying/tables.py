@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import Final, TextIO
+from functools import cached_property
+from typing import Final, NamedTuple, TextIO
 
 import msgspec
 
@@ -16,9 +17,9 @@ from cli.client.pacing import Pace, provisioned_units
 from cli.client.replicator_state import identity_of, is_one_table
 from cli.client.scanning import Page, Scan, segments_for
 from cli.client.staging import (
-    NOT_YET_MS,
-    Mark,
+    how_to_overwrite,
     id_of,
+    is_copy_of,
     read_mark,
     refuse_masked,
     refuse_original,
@@ -40,6 +41,7 @@ from cli.copying.left_out import HeldIndexes, additions
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Gap, Protections, flags_for
 from cli.copying.reshaping import Results
 from cli.copying.settings import Setting
+from datamodel.copy_marks import NOT_YET_MS, Mark
 from datamodel.plurals import counted
 
 _AFTER_ITEMS: Final = (
@@ -78,6 +80,16 @@ class Wishes:
     filter_expression: str | None = None
     names: Members | None = None
     values: Members | None = None
+
+
+class _Trial(NamedTuple):
+    """What a copy would do: phrases for what it takes of the source, and for what the target loses."""
+
+    taken: str
+    loss: str = ""
+    keeps_all: bool = (
+        False  # whether the target has only items that the copy would write as they are
+    )
 
 
 class TableCopy:
@@ -192,9 +204,8 @@ class TableCopy:
             raise CommandFailed(
                 f"a follower fills {self._new} at {target.url} with unmasked items: stop it first"
             )
-        if self._is_staging:
-            self._mark = read_mark(target, there)
-            self._is_foreign = not (self._is_own_copy or self._is_empty())
+        self._mark = read_mark(target, there)
+        self._is_foreign = not (self._is_own_copy or self._is_empty())
 
     def _masked_ms(self) -> int:
         """Return the time from which the target has had no unmasked item, if a function fills it now."""
@@ -210,37 +221,59 @@ class TableCopy:
 
     @property
     def _is_own_copy(self) -> bool:
-        return self._mark is not None and self._mark.source_id == id_of(self._table)
+        return is_copy_of(self._mark, self._table)
+
+    @property
+    def _needs_id(self) -> bool:
+        """Whether the target is foreign, and cannot be what an earlier run of this plain copy has left.
+
+        Such a run leaves no mark. But its table is younger than the source, and has nothing that the source lacks.
+        """
+        if self._there is None or not self._is_foreign:
+            return False
+        created = [each.get("CreationDateTime", 0) for each in (self._table, self._there)]
+        if self._is_staging or self._mark is not None or created[1] < created[0]:
+            return True
+        return not self._trial.keeps_all
 
     def unconsented_loss(self, err: TextIO) -> str:
         """Count what a table would lose that is no copy of the source. Returns that unless its id was typed."""
-        if not self._is_foreign or self._wishes.dry_run:
+        if self._there is None or self._wishes.dry_run:
             return ""
-        assert self._there is not None, "it has items"
+        is_typed = id_of(self._there) in self._wishes.overwrite
+        if (is_typed and not self._is_staging) or not self._needs_id:
+            return ""
         loss = f"{self._new} at {self._target.url} is not marked as a copy of {self._old} at {self._source.url}"
-        if not self._wishes.no_count:
-            loss += f", and the copy would {self._counted()[1]}"
-        if (table_id := id_of(self._there)) in self._wishes.overwrite:
+        if not self._wishes.no_count and self._trial.loss:
+            loss += f", and the copy would {self._trial.loss}"
+        if is_typed:
             tell(err, loss)
             return ""
-        return (
-            f"{loss}. Check --from and --to. If that is what you mean, give --overwrite {table_id}"
-        )
+        return how_to_overwrite(loss, self._there)
 
-    def _counted(self) -> tuple[str, str]:
-        """Try the copy without a write. Returns what it would take of the source, and do to the target's items."""
-        there, loss = self._there, ""
+    @cached_property
+    def _trial(self) -> _Trial:
+        """The result of trying the copy without a write."""
+        there = self._there
         with closing(Results(self._table, there or self._table, self._transform, "")) as made:
             self._read(made.of_page, lambda _: None)
             made.refuse_collisions()
-            if there is not None and not self._wishes.no_count:
-                table = Table(self._target, self._new)
-                counts = made.compare(table, self._wishes.parallel, None)[0].counts
-                replaced = counts[results.Kind.EQUAL] + counts[results.Kind.DIFFERS]
-                others = counts[results.Kind.EXTRA]
-                loss = f"replace {replaced:,} and delete {others * self._wishes.replace:,}"
-                loss += f" of its {counted(replaced + others, 'item')}"
-        return f"{made.kept:,} of the {counted(made.kept + made.dropped, 'item')}", loss
+            taken = f"{made.kept:,} of the {counted(made.kept + made.dropped, 'item')}"
+            if there is None or (self._wishes.no_count and self._is_staging):
+                return _Trial(taken)
+            try:
+                result, _ = made.compare(
+                    Table(self._target, self._new), self._wishes.parallel, None
+                )
+            except Refused:
+                if self._wishes.no_count:  # the caller may be allowed only to write
+                    return _Trial(taken)
+                raise
+        equal, others = result.counts[results.Kind.EQUAL], result.counts[results.Kind.EXTRA]
+        replaced = equal + result.counts[results.Kind.DIFFERS]
+        loss = f"replace {replaced:,} and delete {others * self._wishes.replace:,}"
+        loss += f" of its {counted(replaced + others, 'item')}"
+        return _Trial(taken, loss, keeps_all=equal == replaced + others)
 
     def run(self, out: TextIO, err: TextIO) -> int:
         """Copy the table, print the result, and return the exit code."""
@@ -276,8 +309,8 @@ class TableCopy:
         what, loss = f"about {self._table.get('ItemCount', 0):,} items", ""
         if self._wishes.no_items:
             what = "the settings"
-        elif self._is_reshaped:
-            what, loss = self._counted()
+        elif self._is_reshaped or self._is_foreign:
+            what, loss, _ = self._trial
         where = "into a new table"
         if self._exists:
             where = "in place of all that is" if self._wishes.replace else "over what is"
@@ -286,7 +319,7 @@ class TableCopy:
         )
         if loss:
             print(f"{self._new}: would {loss}", file=out)
-        if self._there and self._is_foreign:
+        if self._there and self._needs_id:
             flag = f"--overwrite {id_of(self._there)}"
             print(
                 f"{self._new}: is not marked as a copy of {self._old}, so it needs {flag}", file=out

@@ -24,8 +24,15 @@ from cli.client.replicator_state import (
     is_one_table,
 )
 from cli.client.scanning import segments_for
-from cli.client.staging import refuse_masked, refuse_original
-from cli.client.tables import STATE_TABLE, describe, expiry_attribute, has_items
+from cli.client.staging import (
+    how_to_overwrite,
+    id_of,
+    is_copy_of,
+    read_mark,
+    refuse_masked,
+    refuse_original,
+)
+from cli.client.tables import STATE_TABLE, describe, described_size, expiry_attribute, has_items
 from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
 from cli.copying.following.failures import (
@@ -106,7 +113,8 @@ class Inspector:
                 f"{STATE_TABLE} holds the followers' own state, and is not followed"
             )
         row = StateTable(self._target).read(self._new)
-        if row is not None and self.is_resumed(row):
+        is_new = not self.is_resumed(row)
+        if row is not None and not is_new:
             if row.is_end_asked:
                 return ["has been asked to end"]
             state = row.state
@@ -136,6 +144,8 @@ class Inspector:
             refuse_masked(self._target, there)
             refuse_original(self._source, table, self._target, there)
         lines += self.check_direction()
+        if there is not None and is_new and self._options.since is None:
+            self._check_consent(table, there)
         return lines + self._plan(table, load, left)
 
     def begin(self, say: Callable[[str], None]) -> State:
@@ -296,6 +306,20 @@ class Inspector:
         if stream_of(there):
             return ["the target has a stream: its consumers will see every item that is copied"]
         return []
+
+    def _check_consent(self, table: Members, there: Members) -> None:
+        """Refuse to load over the items of a table that is no marked copy of the source, without its id."""
+        if not self._options.into_existing or id_of(there) in self._options.overwrite:
+            return
+        with suppress(Refused):  # the caller may be allowed only to write
+            if not has_items(self._target, self._new):
+                return
+        if not is_copy_of(read_mark(self._target, there), table):
+            loss = (
+                f"{self._new} at {self._target.url} is not marked as a copy of {self._old} at {self._source.url},"
+                f" and the follower would overwrite its items with the same keys; it has {described_size(there)}"
+            )
+            raise CommandFailed(how_to_overwrite(loss, there))
 
     def _exports(self, table: Members) -> Chosen:
         source = identity_of(self._source.url, table)

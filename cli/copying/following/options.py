@@ -56,6 +56,7 @@ class Options:
         rate: The most items written in a second.
         read_units: The most read units taken from the source's table in a second. None: see `plans.scan_pace`.
         into_existing: Whether the target may have items of its own.
+        overwrite: The TableIds of targets with items that are no marked copies of their sources.
         rebuild_indexes: Whether a target that may be in use can do without an index for a while.
         on_demand: Whether a new target table is on demand, whatever the source is.
         leave_out: The settings of the source that the target can do without.
@@ -75,6 +76,7 @@ class Options:
     rate: int | None = None
     read_units: int | None = None
     into_existing: bool = False
+    overwrite: tuple[str, ...] = ()
     rebuild_indexes: bool = False
     on_demand: bool = False
     leave_out: tuple[str, ...] = ()
@@ -100,6 +102,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         rate=flags.rate,
         read_units=flags.read_units,
         into_existing=flags.into_existing,
+        overwrite=tuple(flags.overwrite),
         rebuild_indexes=flags.rebuild_indexes,
         on_demand=flags.on_demand,
         leave_out=tuple(flags.leave_out),

@@ -12,7 +12,7 @@ from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
 from cli.client.replicator_state import Phase
-from cli.client.staging import TAG, is_masked
+from cli.client.staging import is_masked
 from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
@@ -23,6 +23,7 @@ from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import UNANSWERED, Pair
 from cli.items.jobs import JobTable
 from cli.items.tasks import COUNT, UPDATE
+from datamodel.copy_marks import TAG
 
 SAMPLE_ITEMS_MAX: Final = 2000
 SAMPLE_ITEMS_MIN: Final = 100

@@ -5,7 +5,10 @@ import asyncio
 import pytest
 
 from admin.control.key_conversion import jobs
+from cli.base.failures import CommandFailed
+from cli.client import staging
 from datamodel.api.table_names import TABLE_ID_HEADER
+from datamodel.copy_marks import Mark
 from proto.admin_pb2 import ConvertKeysRequest
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, Refused, on_loop
@@ -35,6 +38,40 @@ async def test_a_finished_update_is_not_repeated_after_a_conversion(tmp_path):
         assert (await add(100)).code == 0
         items = (await cluster.call("Scan", TableName="orders"))["Items"]
         assert [each["n"]["N"] for each in items] == ["111"] * 3
+
+
+@on_loop
+async def test_a_mark_outlasts_the_conversion_of_the_copy_and_of_its_source(tmp_path):
+    async with with_orders(tmp_path, 3) as cluster:
+        loop = asyncio.get_running_loop()
+        served = Served(cluster, lambda work: asyncio.run_coroutine_threadsafe(work, loop).result())
+        with plain_keys():
+            await cluster.call("CreateTable", **create_request("staging", "S"))
+        await cluster.until(lambda view: view.tables["staging"].status == "ACTIVE")
+        await cluster.database.router(HERE).catalog.catch_up()
+
+        def both():
+            return (
+                served.call("DescribeTable", TableName=e)["Table"] for e in ("orders", "staging")
+            )
+
+        def mark():
+            source, copy = both()
+            staging.write_mark(served.endpoint(), copy, Mark(source["TableId"], is_masked=True))
+
+        def check():
+            endpoint, (source, copy) = served.endpoint(), both()
+            assert "FormerTableId" in source.keys() & copy.keys()
+            assert staging.is_copy_of(staging.read_mark(endpoint, copy), source)
+            with pytest.raises(CommandFailed, match="is a masked copy, which"):
+                staging.refuse_masked(endpoint, copy)
+            with pytest.raises(CommandFailed, match="is a masked copy of orders"):
+                staging.refuse_original(endpoint, copy, endpoint, source)
+
+        await asyncio.to_thread(mark)
+        await commit(cluster)
+        await commit(cluster, "staging")
+        await asyncio.to_thread(check)
 
 
 @on_loop

@@ -122,6 +122,16 @@ class Served:
                 return items
             start = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
 
+    def endpoint(self, post: Post | None = None) -> Endpoint:
+        return Endpoint(
+            "http://localhost",
+            HERE,
+            KeyPair("test", "test"),
+            threading.Event(),
+            timing=self.clock.timing(),
+            transport=_Transport(post or self.post),
+        )
+
     def items(
         self,
         *words: str,
@@ -142,14 +152,7 @@ class Served:
                 return 200, json.dumps({"ContinuousBackupsDescription": status}).encode()
             return (post or self.post)(operation, request)
 
-        endpoint = Endpoint(
-            "http://localhost",
-            HERE,
-            KeyPair("test", "test"),
-            threading.Event(),
-            timing=self.clock.timing(),
-            transport=_Transport(answer),
-        )
+        endpoint = self.endpoint(answer)
         endpoint.hello = lambda: {"region": HERE}  # so that writes are pipelined
         out, err = out or io.StringIO(), io.StringIO()
         try:

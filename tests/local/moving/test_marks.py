@@ -8,9 +8,9 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from cli.client.staging import TAG
 from cli.copying import tables as copying
 from cli.main import main
+from datamodel.copy_marks import TAG
 from tests.conformance.tables import create_request
 from tests.local.backups.test_copy_command import apply, own_environment, write_export  # noqa: F401
 from tests.local.moving.test_protections import SWITCH, policy, servers, sides  # noqa: F401
@@ -84,6 +84,44 @@ def test_another_table_is_counted_and_needs_its_own_id(tables):
     assert [each["g"]["S"] for each in tables.items()] == ["masked"] * 18
 
 
+def test_a_plain_copy_resumes_but_needs_the_id_with_the_sides_exchanged(tables, capsys):
+    assert tables.copy() == 0
+    for words in ((), ("--no-count",)):
+        tables.new.delete_item(TableName="orders", Key={"pk": {"S": "0"}})
+        assert tables.copy("--into-existing", "--dry-run", *words) == 0
+        assert "--overwrite" not in tables.out
+        assert tables.copy("--into-existing", *words) == 0
+    # Only its age tells a source that has since lost an item from an unfinished copy.
+    tables.old.delete_item(TableName="orders", Key={"pk": {"S": "0"}})
+    before, own = tables.items(tables.source), table_of(tables.old)["TableId"]
+    for words in (
+        (),
+        ("--no-count",),
+        ("--overwrite", table_of(tables.new)["TableId"]),
+        ("--follow", "--enable-stream", "--plan"),
+    ):
+        code, said = run(tables, capsys, "copy", "--into-existing", *words, is_exchanged=True)
+        assert (code, f"give --overwrite {own}" in said) == (1, True), (words, said)
+    assert tables.items(tables.source) == before
+    for words in (("--follow", "--enable-stream", "--plan"), ()):
+        words = "copy", "--into-existing", "--overwrite", own, *words
+        assert run(tables, capsys, *words, is_exchanged=True)[0] == 0
+    assert tables.items(tables.source) == tables.items()
+
+
+@pytest.mark.parametrize(
+    ("number", "loss"), [(0, "20 and delete 0 of its 20"), (50, "20 and delete 0 of its 21")]
+)
+def test_one_item_of_its_own_makes_a_plain_copy_another_table(tables, number, loss):
+    assert tables.copy() == 0
+    tables.put(number, tables.new, g={"S": "own"})
+    before = tables.items()
+    assert tables.copy("--into-existing") == 1
+    assert (f"would replace {loss} items" in tables.err, tables.items()) == (True, before)
+    assert tables.copy("--into-existing", "--dry-run") == 0
+    assert f"needs --overwrite {table_of(tables.new)['TableId']}" in tables.out
+
+
 def test_no_table_is_written_while_another_lacks_consent(tables):
     assert tables.copy() == 0
     assert tables.copy("orders=first", "orders", "--replace") == 1
@@ -141,11 +179,15 @@ def test_a_mark_neither_travels_on_nor_counts_elsewhere(tables):
     here = tables.target.endpoint
     assert main(["copy", "orders=next", "--from", here, "--to", here]) == 0
     assert mark_of(tables.new, "next") is None
+    assert tables.copy("orders=next", "--into-existing") == 1
+    assert "would replace 18 and delete 0 of its 18 items" in tables.err
+    assert {each["g"]["S"] for each in tables.new.scan(TableName="next")["Items"]} == {"masked"}
     tags = [{"Key": TAG, "Value": mark_of(tables.new)}]  # as a restore or 1.0.0rc2 brings it
     tables.new.tag_resource(ResourceArn=table_of(tables.new, "next")["TableArn"], Tags=tags)
     assert tables.copy("orders=next", "--replace", body=MASK) == 1
     assert "is not marked as a copy" in tables.err
-    assert tables.copy("orders=next", "--into-existing") == 0
+    overwrite = "--overwrite", table_of(tables.new, "next")["TableId"]
+    assert tables.copy("orders=next", "--into-existing", *overwrite) == 0
 
 
 def test_a_later_source_with_the_same_name_is_another_table(tables):

@@ -279,7 +279,7 @@ def test_the_sources_time_to_live_is_kept_from_items_that_only_the_target_has(si
     expire_by(sides.source, "until")
     sides.create(sides.new)
     sides.target.put_item(TableName="orders", Item={"pk": {"S": "own"}})
-    assert sides.run("copy", "--into-existing") == 1
+    assert sides.run("copy", "--into-existing", "--overwrite", sides.table()["TableId"]) == 1
     assert "not copied: time to live by until" in sides.out
     shown = sides.target.describe_time_to_live(TableName="orders")["TimeToLiveDescription"]
     assert shown["TimeToLiveStatus"] == "DISABLED"
