@@ -3,9 +3,12 @@
 Relatives have a part of their history in common, because one was restored from the other, or both from a third.
 An erasure deletes from none of them. It can cover an ancestor's states up to the fork, but no later ones: from
 then on, each branch may have given the key to somebody else.
+
+A copy is a relative only by its mark. It has no part in the history, and may be filled again at any time.
 """
 
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Literal, NamedTuple
 
@@ -15,6 +18,7 @@ from catalog.json_rows import table_of_text
 from catalog.tables.lineage import ANCESTORS_MAX, Ancestor, past_of
 from catalog.tables.system_tables import is_system
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.copy_marks import NOT_YET_MS, TAG, NewerMark, mark_in
 from datamodel.errors import ValidationError
 from datamodel.items.erased_keys import ErasedKeys
 
@@ -37,7 +41,7 @@ class Relative(NamedTuple):
         ancestor: The other's note of it, if it is an ancestor.
     """
 
-    kind: Literal["ancestor", "descendant", "relative"]
+    kind: Literal["ancestor", "descendant", "relative", "copy"]
     name: str
     uuid: str
     known: KnownTable | None
@@ -116,6 +120,23 @@ def relatives(known: Sequence[KnownTable], table: TableDescription) -> list[Rela
     return found
 
 
+def with_copies(known: Sequence[KnownTable], table: TableDescription) -> list[Relative]:
+    """Return a table's `relatives`, and then its unmasked copies. A table that is both counts as a copy."""
+    copies = [each for each in known if _is_unmasked_copy(each.table, table)]
+    return [
+        *(each for each in relatives(known, table) if each.known not in copies),
+        *(Relative("copy", each.table.name, each.table.uuid, each) for each in copies),
+    ]
+
+
+def _is_unmasked_copy(table: TableDescription, source: TableDescription) -> bool:
+    with suppress(NewerMark):
+        mark = mark_in(dict(table.tags).get(TAG, ""), uuids_of(table))
+        if mark is not None and mark.source_id in uuids_of(source) - uuids_of(table):
+            return not mark.is_masked or mark.masked_ms == NOT_YET_MS
+    return False
+
+
 def _ancestor_uuids(table: TableDescription) -> set[str]:
     return {uuid for each in table.lineage.ancestors for uuid in each.uuids}
 
@@ -127,7 +148,8 @@ def family_keys(
 
     With one salt, a report can tell that a relative has had an erasure of the same keys.
     """
-    family = [table, *(each.known.table for each in relatives(known, table) if each.known)]
+    family = [table, *(each.known.table for each in with_copies(known, table) if each.known)]
+    family += [each.table for each in known if _is_unmasked_copy(table, each.table)]
     above = _ancestor_uuids(table)  # their records outlive them
     return [
         row.keys

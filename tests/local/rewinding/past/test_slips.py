@@ -267,3 +267,39 @@ def test_a_table_whose_restore_has_just_begun_lacks_the_items_or_is_named(served
     settled(served.dynamodb, child)
     keys, reported = keys_in(served, child), ended(served, table, "--report")[0]
     assert keys == KEYS[2:] or (keys, code, reported) == (KEYS, 4, 4)
+
+
+def copied(served, table, name, *words):
+    sides = (f"--{side}={served.server.http}" for side in ("from", "to"))
+    assert (
+        main(["copy", f"{table}={name}", *sides, "--replace", "--leave-out=recovery", *words]) == 0
+    )
+    return name
+
+
+def test_an_unmasked_copy_is_named_until_it_has_the_same_erasure(served, tmp_path):
+    original = filled(served, "S", KEYS)
+    (mask := tmp_path / "mask.py").write_text("def transform(item):\n    return item\n")
+    copied(served, original, f"{original}-masked", f"--transform={mask}")
+    copy = copied(served, original, f"{original}-copy")
+    assert ended(served, original, *FIRST, "--dry-run") == (3, [("copy", copy)])
+    assert ended(served, original, *FIRST) == (4, [("copy", copy)])
+    assert f"Erase from {copy} too" in served.quorate("erase", original, "--report").out
+    assert keys_in(served, copy) == KEYS
+
+    copied(served, original, f"{original}-later")
+    assert ended(served, copy, *FIRST) == (0, [])
+    for words in (("--report",), (*FIRST, "--dry-run"), FIRST):
+        assert ended(served, original, *words) == (0, [])
+
+
+def test_an_erasure_from_before_a_refresh_covers_no_copy(served):
+    original = filled(served, "S", KEYS)
+    copy = copied(served, original, f"{original}-copy")
+    assert ended(served, copy, *FIRST) == (0, [])
+    for _ in range(2):
+        served.dynamodb.put_item(TableName=original, Item={"pk": {"S": KEYS[0]}})
+        copied(served, original, copy)
+        assert ended(served, original, *FIRST) == (4, [("copy", copy)])
+        assert ended(served, copy, *FIRST) == (0, [])
+        assert ended(served, original, "--report") == (0, [])
