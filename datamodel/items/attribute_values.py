@@ -21,7 +21,7 @@ from typing import Any, Final, TypeAlias
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.base64_text import canonical_base64
 from datamodel.items.encoded_values import EncodedList, EncodedMap, EncodedMembers
-from datamodel.items.numbers import measure_number, normalise_number, number_size, to_decimal
+from datamodel.items.numbers import measure_number, number_size, to_decimal
 from datamodel.limits import ATTRIBUTE_NAME_SIZE_BYTES_MAX, NESTING_DEPTH_MAX
 
 AttributeValue: TypeAlias = dict[str, Any]
@@ -171,7 +171,7 @@ def normalise_nested(content: Any, depth: int) -> tuple[Any, int]:
     normal, size = content, 0
     is_map = type(content) is dict
     for place, member in content.items() if is_map else enumerate(content):
-        # Most values are strings and numbers that need no change, and a call costs more than their check.
+        # Most values are strings and numbers, and a call costs more than their check.
         if type(member) is dict and len(member) == 1:
             if "S" in member:
                 text = member["S"]
@@ -180,9 +180,12 @@ def normalise_nested(content: Any, depth: int) -> tuple[Any, int]:
                     continue
             elif "N" in member and type(text := member["N"]) is str:
                 number, value_bytes = measure_number(text)
-                if number is text:
-                    size += value_bytes
-                    continue
+                size += value_bytes
+                if number is not text:
+                    if normal is content:
+                        normal = content.copy()
+                    normal[place] = {"N": number}
+                continue
         elif member is None and is_map:
             raise null_attribute(str(place))
         value, value_bytes = normalise_value(member, depth)
@@ -297,8 +300,8 @@ def _normalise_number_set(raw: AttributeValue, content: object) -> tuple[Attribu
             if member is None:
                 raise ValidationError(_INVALID + "Numeric sets may not contain null")
             raise _not_a_string(member)
-        number = normalise_number(member)
-        size += number_size(number)
+        number, number_bytes = measure_number(member)
+        size += number_bytes
         numbers.append(number)
     if len(set(numbers)) != len(numbers):
         raise ValidationError(

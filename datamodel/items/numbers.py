@@ -38,14 +38,17 @@ UNDERFLOW = (
 TOO_MANY_DIGITS = "Attempting to store more than 38 significant digits in a Number"
 
 # Texts that are in normal form whenever they are at most NUMBER_DIGITS_MAX characters long; nearly all are.
-_match_normal = re.compile(r"0|-?[1-9][0-9]*|-?(?:0|[1-9][0-9]*)\.[0-9]*[1-9]", re.ASCII).fullmatch
+_match_normal = re.compile(
+    r"0|-?[1-9][0-9]*+|-?(?:0|[1-9][0-9]*+)\.[0-9]*[1-9]", re.ASCII
+).fullmatch
 _match_number = re.compile(
-    r"([+-]?)(?:([0-9]++)(?:\.([0-9]*+))?|\.([0-9]++))(?:[eE]([+-]?)([0-9]++))?", re.ASCII
+    r"([+-]?)(?=\.?[0-9])([0-9]*+)\.?+([0-9]*+)(?:[eE]([+-]?[0-9]++))?", re.ASCII
 ).fullmatch
 
 # The service reads exponents as 64-bit integers; with any other the text is no number.
 _EXPONENTS = range(-(2**63), 2**63)
 _EXPONENT_DIGITS_MAX = 19
+_EXPONENT_LENGTH_USUAL = len("-130")
 _INT_MAX = 2**31 - 1
 _INTS = range(-_INT_MAX - 1, _INT_MAX + 1)
 
@@ -61,7 +64,17 @@ def normalise_number(text: str) -> str:
     """
     if len(text) <= NUMBER_DIGITS_MAX and _match_normal(text) is not None:
         return text
-    return _normalise_slowly(text)
+    return _measure_any(text)[0]
+
+
+def with_exponent(text: str) -> str:
+    """Return a number in normal form with an exponent for its many zeros, and any other text as it is."""
+    if len(text) <= NUMBER_DIGITS_MAX or _match_normal(text) is None:
+        return text
+    whole, _, fraction = text.removeprefix("-").partition(".")
+    digits = (whole + fraction).rstrip("0")
+    sign = "-" if text[0] == "-" else ""
+    return f"{sign}{digits.lstrip('0')}E{len(whole) - len(digits)}"
 
 
 def as_floats(texts: Sequence[str]) -> list[float]:
@@ -72,34 +85,46 @@ def as_floats(texts: Sequence[str]) -> list[float]:
     return list(map(float, texts))
 
 
-def _normalise_slowly(text: str) -> str:
+def _measure_any(text: str) -> tuple[str, int]:
+    """`measure_number` for any spelling. It runs 136,000 times for one item of such numbers, so it calls little."""
     match = _match_number(text)
     if match is None:
         message = f"{NOT_A_NUMBER}: {text}"
         raise ValidationError(message if text else NOT_A_NUMBER, newer=message)
-    sign, whole, fraction, bare_fraction, exponent_sign, exponent_digits = match.groups()
-    if bare_fraction is not None:
-        whole, fraction = "", bare_fraction
-    fraction = fraction or ""
-    power = 0
-    if exponent_digits is not None:
-        exponent_digits = exponent_digits.lstrip("0") or "0"
-        # The text of more digits must not even become a number.
-        if len(exponent_digits) <= _EXPONENT_DIGITS_MAX:
-            power = int(exponent_sign + exponent_digits)
-        if len(exponent_digits) > _EXPONENT_DIGITS_MAX or power not in _EXPONENTS:
-            raise ValidationError(f"{NOT_A_NUMBER}: {text}")
+    sign, whole, fraction, exponent = match.groups("")
     digits = (whole + fraction).lstrip("0")
-    if abs(power) > _INT_MAX - len(text):
-        raise _far_out(text, power, max(len(digits), 1), len(fraction) - power)
+    if len(exponent) <= _EXPONENT_LENGTH_USUAL:
+        power = int(exponent) if exponent else 0
+    else:
+        power = _long_exponent(text, exponent, max(len(digits), 1), len(fraction))
     if not digits:
         _check_range(power, 0)
-        return "0"
+        return "0", 1
     # Power of ten of the first significant digit.
     first = len(digits) - len(fraction) - 1 + power
     digits = digits.rstrip("0")
-    _check_range(first, len(digits))
-    return _plain(sign == "-", digits, first)
+    count = len(digits)
+    if count > NUMBER_DIGITS_MAX or not NUMBER_EXPONENT_MIN <= first <= NUMBER_EXPONENT_MAX:
+        _check_range(first, count)
+    is_negative = sign == "-"
+    normal = _plain(is_negative, digits, first)
+    # As in `number_size`: whole and fraction are rounded up apart.
+    size = (first + 2 >> 1) + (count - first >> 1) if 0 <= first < count - 1 else count + 1 >> 1
+    return (text if normal == text else normal), size + 1 + is_negative
+
+
+def _long_exponent(text: str, exponent: str, precision: int, fraction_length: int) -> int:
+    """Return the value of an exponent of any length. Raises if it is near the ends of 32 bits, or past them."""
+    digits = exponent.lstrip("+-0") or "0"
+    # The text of more digits must not even become a number.
+    if len(digits) > _EXPONENT_DIGITS_MAX:
+        raise ValidationError(f"{NOT_A_NUMBER}: {text}")
+    power = -int(digits) if exponent[0] == "-" else int(digits)
+    if power not in _EXPONENTS:
+        raise ValidationError(f"{NOT_A_NUMBER}: {text}")
+    if abs(power) > _INT_MAX - len(text):
+        raise _far_out(text, power, precision, fraction_length - power)
+    return power
 
 
 def _far_out(text: str, power: int, precision: int, scale: int) -> ValidationError:
@@ -157,11 +182,12 @@ def number_size(normalised: str) -> int:
 
 
 def measure_number(text: str) -> tuple[str, int]:
-    """Return a number's normal form and its size. Raises as `normalise_number`."""
+    """Return a number's normal form (`text` itself if it is that) and its size. Raises as `normalise_number`."""
     if text.isdigit() and text.isascii() and text[0] != "0" and len(text) <= NUMBER_DIGITS_MAX:
         return text, len(text.rstrip("0")) + 3 >> 1  # a positive integer, as most are
-    normalised = normalise_number(text)
-    return normalised, number_size(normalised)
+    if len(text) <= NUMBER_DIGITS_MAX and _match_normal(text) is not None:
+        return text, number_size(text)
+    return _measure_any(text)
 
 
 # The code of a pair of digits, by the byte that they are when read as hexadecimal.

@@ -95,7 +95,8 @@ async def events(db):
         ("numbers", 10, 405 * KB),
         ("control characters", 10, 405 * KB),
         ("empty strings", 3, 405 * KB),
-        ("exponents", 4, 405 * KB),  # 76 MB as JSON, which is more than a frame
+        # 76 MB as JSON, which is more than a frame. On a crowded machine that can outlast a request's deadline.
+        pytest.param("exponents", 4, 405 * KB, marks=pytest.mark.timed),
     ],
 )
 @on_loop

@@ -12,10 +12,12 @@ from datamodel.items.numbers import (
     NUMBER_ENCODING_SIZE_BYTES_MAX,
     add_numbers,
     encode_number,
+    measure_number,
     normalise_number,
     number_size,
     subtract_numbers,
     to_decimal,
+    with_exponent,
 )
 
 WIDE = Context(prec=1000)
@@ -166,6 +168,10 @@ def test_normal_form_keeps_the_value_and_is_unique(value, scientific):
     assert Decimal(result) == value
     assert result == normalise_number(result) == normal(value)
     assert to_decimal(result) == value
+    assert measure_number(text) == (result, number_size(result))
+    assert measure_number(result)[0] is result
+    assert Decimal(with_exponent(result)) == value
+    assert len(with_exponent(result)) <= len("-E-167") + 38
     assert not result.startswith(("+", ".", "-."))
     assert "e" not in result.lower()
     if "." in result:
