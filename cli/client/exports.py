@@ -29,14 +29,15 @@ from datamodel.errors import DynamoDBError
 from datamodel.files.export_layout import ROOT, SUMMARY
 from datamodel.files.ion.text import TextIon
 from datamodel.files.ion.values import NotIon, NoValue, Symbols
+from datamodel.files.records import TEXT_BYTES_MAX
 from datamodel.items.items import normalise_item
 from runtime.objects.s3_service import RenewedKey
 from runtime.objects.store import NoSuchObject, ObjectStore, StoreError, StoreUnavailable
 from runtime.process.stores import open_store
 from runtime.settings.backups import S3_SCHEME
 
-LINE_BYTES_MAX: Final = 8 << 20
-"""Two images of the largest item need less than 6 MB."""
+LINE_BYTES_MAX: Final = 2 * TEXT_BYTES_MAX
+"""A change has two images of an item."""
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 _T = TypeVar("_T")
 

@@ -14,6 +14,7 @@ import msgspec
 from cli.base.progress import ProgressLine
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.pacing import Pace
+from datamodel.items.numbers import with_exponent
 
 BATCH_ITEMS: Final = 25
 BATCH_BYTES: Final = 4 << 20
@@ -47,7 +48,19 @@ def is_of_an_item(refusal: Refused) -> bool:
 
 def put_request(item: bytes) -> msgspec.Raw:
     """The member of a batch that writes an item, given as JSON."""
+    if len(item) > BATCH_BYTES:
+        # Answers and exports have all digits of a number such as 1E-130. An item of those would not fit a request.
+        item = msgspec.json.encode(_with_exponents(msgspec.json.decode(item)))
     return msgspec.Raw(b'{"PutRequest":{"Item":%b}}' % item)
+
+
+def _with_exponents(value: Any, name: str = "") -> Any:
+    """Return decoded JSON with exponents for the zeros of its numbers. `name` is the member that holds it."""
+    if type(value) is dict:
+        return {name: _with_exponents(member, name) for name, member in value.items()}
+    if type(value) is list:
+        return [_with_exponents(member, name) for member in value]
+    return with_exponent(value) if name in ("N", "NS") and type(value) is str else value
 
 
 def delete_request(key: bytes) -> msgspec.Raw:

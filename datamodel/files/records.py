@@ -14,7 +14,14 @@ from datamodel.items.items import Item, normalise_item
 from datamodel.items.numbers import NOT_A_NUMBER
 
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Maximum size of a record. A longer one is a fault and is not kept in memory. No item needs 3 MB in any format.
+"""Maximum size of a record, which bounds the memory of its decoded values. A longer one is a fault.
+
+In JSON and Ion text the digit 0 does not count. No item needs more in any format.
+"""
+TEXT_BYTES_MAX: Final = 20 * 1024 * 1024
+"""Maximum size of a record of JSON or Ion text with its zeros. A longer one is a fault and is not kept in memory.
+
+An export writes a number such as 1E-130 with all its digits, so an item can take 19.6 MB.
 """
 REASON_LENGTH_MAX: Final = 700
 """Maximum length of a fault's reason. Longer ones are cut, because some texts repeat a whole value."""

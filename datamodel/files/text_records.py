@@ -7,7 +7,13 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from datamodel.files.records import RECORD_BYTES_MAX, UNEXPECTED_TOKEN, Unreadable, shown
+from datamodel.files.records import (
+    RECORD_BYTES_MAX,
+    TEXT_BYTES_MAX,
+    UNEXPECTED_TOKEN,
+    Unreadable,
+    shown,
+)
 
 # Groups that repeat possessively are atomic too: before 3.11.5, Python keeps a part of the repetition that failed.
 _STRING: Final = rb'"(?>[^"\\]++|\\.)*+"'
@@ -76,6 +82,8 @@ class TextRecords:
         self._ended_with_return = False
         self._is_in_list = False
         self._skips_line = False
+        self._searched = (0, 1)
+        """Of an unfinished record: the bytes that were searched for its end, and the open braces there."""
 
     def add(self, data: bytes, is_last: bool) -> None:
         """Append UTF-8. CRLF and CR become LF, which changes no value in either format."""
@@ -95,17 +103,18 @@ class TextRecords:
 
     def lines(self) -> Iterator[tuple[int, bytes]]:
         """Give whole lines with their numbers. A line counts as taken when the next one is asked for."""
-        for line in self._text[self._at :].split(b"\n")[:-1]:
-            if len(line) > RECORD_BYTES_MAX:
+        for line in self._text[self._at : self._text.rfind(b"\n") + 1].split(b"\n")[:-1]:
+            if len(line) > RECORD_BYTES_MAX and _is_too_long(line):
                 return
             yield self._line, line
+            self._searched = (0, 1)
             self._at += len(line) + 1
             self._line += 1
 
     def awaits_line_end(self) -> bool:
         """Whether all that is left is the beginning of one line, which is not too long so far."""
         rest = len(self._text) - self._at
-        return rest <= RECORD_BYTES_MAX and self._text.find(b"\n", self._at) < 0
+        return rest <= TEXT_BYTES_MAX and self._text.find(b"\n", self._at) < 0
 
     def records(self) -> Iterator[tuple[int, bytes | None]]:
         """Take whole records, each with its first line. None stands for a line that is too long and is skipped.
@@ -127,13 +136,11 @@ class TextRecords:
                 self._refuse_unless_unfinished()
                 return
             line, start, end = self._line, self._at, self._record_end(opening.end())
-            if 0 < end <= start + RECORD_BYTES_MAX:
+            if end:
                 self._move_to(end)
-                yield line, text[start:end]
-            elif end:
-                self._move_to(end)
-                yield line, None
-            elif len(text) - start > RECORD_BYTES_MAX:
+                record = text[start:end]
+                yield line, None if _is_too_long(record) else record
+            elif len(text) - start > TEXT_BYTES_MAX:
                 self._skip_line()
                 yield line, None
             elif self._is_last:
@@ -146,13 +153,17 @@ class TextRecords:
     def _record_end(self, at: int) -> int:
         """Where the record ends whose first brace is before `at`; 0 if it does not end in the text."""
         text, inside = self._text, self._syntax.inside
-        depth = 1
+        searched, depth = self._searched
+        at = max(at, self._at + searched)
         while depth:
             at = _end_of(inside, text, at)
             if at == len(text) or text[at] not in (_OPEN_BRACE, _CLOSE_BRACE):
                 return 0
             depth += 1 if text[at] == _OPEN_BRACE else -1
             at += 1
+            if text[at - 1] == _CLOSE_BRACE:  # an open one may yet turn out to begin a blob of Ion
+                self._searched = (at - self._at, depth)
+        self._searched = (0, 1)
         return at
 
     def _pass_list_mark(self) -> bool:
@@ -184,12 +195,13 @@ class TextRecords:
 
     def _skip_line(self) -> None:
         end = self._text.find(b"\n", self._at)
-        if self._is_in_list or 0 <= end < self._at + RECORD_BYTES_MAX:
+        if self._is_in_list or 0 <= end < self._at + TEXT_BYTES_MAX:
             raise self._unreadable(
-                f"The record does not end within {RECORD_BYTES_MAX} bytes: a brace or quote is missing, "
+                f"The record does not end within {TEXT_BYTES_MAX} bytes: a brace or quote is missing, "
                 "or its item is far too large."
             )
         self._skips_line = end < 0
+        self._searched = (0, 1)
         self._at = len(self._text) if end < 0 else end
 
     def _move_to(self, at: int) -> None:
@@ -198,6 +210,13 @@ class TextRecords:
 
     def _unreadable(self, cause: str) -> Unreadable:
         return Unreadable(f"{UNEXPECTED_TOKEN} {cause}", self._line)
+
+
+def _is_too_long(record: bytes) -> bool:
+    size = len(record)
+    return size > RECORD_BYTES_MAX and (
+        size > TEXT_BYTES_MAX or size - record.count(b"0") > RECORD_BYTES_MAX
+    )
 
 
 def _end_of(pattern: re.Pattern[bytes], text: bytes, at: int) -> int:

@@ -11,6 +11,7 @@ from decimal import Decimal
 import pytest
 
 from datamodel.compression import zstd
+from datamodel.files import text_records
 from datamodel.files.reading import BATCH_BYTES_MAX, ObjectReader
 from datamodel.files.records import RECORD_BYTES_MAX, REMAINDER, TOO_LONG, Fault, Layout, Record
 
@@ -176,8 +177,8 @@ def test_other_kinds_of_files_are_named(data, cause):
     ids=["json", "ion", "csv"],
 )
 def test_a_record_of_any_length_takes_bounded_memory(layout, compress, start, end, monkeypatch):
-    for module in ("text_records", "csv_rows"):
-        monkeypatch.setattr(f"datamodel.files.{module}.RECORD_BYTES_MAX", 500_000)
+    for limit in ("text_records.TEXT_BYTES_MAX", "csv_rows.RECORD_BYTES_MAX"):
+        monkeypatch.setattr(f"datamodel.files.{limit}", 500_000)
     data = compress(start) + compress(b"x" * 1_000_000) * 20 + compress(end)
     reader = ObjectReader(layout)
     tracemalloc.start()
@@ -188,6 +189,29 @@ def test_a_record_of_any_length_takes_bounded_memory(layout, compress, start, en
         tracemalloc.stop()
     assert (fault.line, fault.reason, good.line, good.item) == (1, TOO_LONG, 2, {"a": {"S": "b"}})
     assert peak < 5_000_000 < reader.plain_bytes
+
+
+@pytest.mark.parametrize("piece_bytes", [50, 5000])
+@pytest.mark.parametrize(
+    ("layout", "shape"), [(JSON, '{"Item":{"a":{"S":"%s"}}}'), (ION, '{Item:{a:"%s"}}')]
+)
+def test_zeros_count_only_against_the_larger_limit(layout, shape, piece_bytes, monkeypatch):
+    monkeypatch.setattr(text_records, "RECORD_BYTES_MAX", 100 + len(shape % ""))
+    monkeypatch.setattr(text_records, "TEXT_BYTES_MAX", 500 + len(shape % ""))
+    texts = ["x" * 100 + "0" * 400, "x" * 101, "0" * 501, "0" * 500]
+    data = "".join(shape % text + "\n" for text in texts).encode()
+    found = [each for batch in ObjectReader(layout, piece_bytes).feed(data, True) for each in batch]
+    assert [each.reason for each in found[1:3]] == [TOO_LONG] * 2
+    assert [each.item["a"]["S"] for each in found[::3]] == texts[::3]
+
+
+def test_a_long_record_is_searched_for_its_end_once(monkeypatch):
+    searches, search = [], text_records._end_of
+    monkeypatch.setattr(text_records, "_end_of", lambda *it: searches.append(1) or search(*it))
+    data = b'{"Item":{"a":{"L":[%b]}}}' % b",".join([b'{"N":"1"}'] * 1000)
+    (record,) = (each for batch in ObjectReader(JSON, 100).feed(data, True) for each in batch)
+    assert len(record.item["a"]["L"]) == 1000
+    assert len(searches) < 3000  # two braces for each number, and a few searches for each piece
 
 
 def test_a_line_that_a_piece_cuts_off_is_not_searched_for_its_end(monkeypatch):
