@@ -7,6 +7,9 @@ updates for later writes. So none of them may leave the region:
     withhold   it finds a cut of its own there that it does not know, and gives nobody its writes under those keys
     cut        it makes a further cut, for the versions that it has stamped itself, and sweeps
 
+It takes no items before that heartbeat either, since its streams would show the erased ones that they replace.
+From then on, arriving items bring the erasures with them (`unswept_rules`).
+
 Its writes from before the restore come back from the other regions, under its number, and so they stay.
 """
 
@@ -16,11 +19,13 @@ from dataclasses import replace
 import msgspec
 
 from catalog.cluster_version import Version
-from catalog.erasures.rows import ErasureRow
+from catalog.erasures.rows import ErasureRow, ProgressRow, rows_prefix
 from catalog.erasures.sharing import (
     RegionState,
     other_regions,
+    region_states,
     regions_without_cut,
+    rule_of,
     shared_records,
     states_said_by,
 )
@@ -29,7 +34,7 @@ from catalog.global_tables.watching import WATCH, Settings, Watch, state_of
 from catalog.regions import SharedSetting
 from catalog.rows import NodeRow
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.erased_keys import NO_CUT, Matcher
+from datamodel.items.erased_keys import NO_CUT, ErasureRule, Matcher
 
 
 def has_cut_of(table: TableDescription, region: str) -> bool:
@@ -94,6 +99,28 @@ def withheld_keys(table: TableDescription) -> Matcher[int]:
     until = {} if table.replication is None else dict(table.replication.withheld)
     rows = (row for row in shared_records(table) if row.erasure_id in until)
     return Matcher((row.keys, until[row.erasure_id]) for row in rows)
+
+
+def unswept_rules(
+    table: TableDescription, progress: Mapping[str, ProgressRow]
+) -> list[ErasureRule]:
+    """Return the shared erasures that this region has yet to sweep, for partitions whose rules may lack them.
+
+    They hide all that the replica has stamped itself. `progress` is by the names of its rows.
+    """
+    if (replication := table.replication) is None:
+        return []
+
+    def is_unswept(erasure_id: str) -> bool:
+        known = progress.get(rows_prefix(table.name) + erasure_id)
+        return known is None or not known.is_swept
+
+    rules = []
+    for row in shared_records(table, is_unswept):
+        states = region_states(table, row.erasure_id).items()
+        cuts = tuple((name, state.cut_us) for name, state in states if state.cut_us)
+        rules.append(rule_of(replace(row, cuts=cuts, further_cut_us=NO_CUT), replication.region))
+    return rules
 
 
 def with_further_cut_due(

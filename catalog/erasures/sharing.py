@@ -7,7 +7,7 @@ Each region makes its own `ErasureRow` of these. The settings go once the horizo
 that ends loses them at once, so its record (`ended_replicas`) takes those that have no row yet.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -93,12 +93,13 @@ def unconfirmed_regions(table: TableDescription, erasure_id: str) -> list[str]:
     return [each for each in other_regions(table) if not states.get(each, RegionState()).is_sent]
 
 
-def shared_records(table: TableDescription) -> Iterator[ErasureRow]:
-    """Yield the records in a table's settings, without cuts."""
+def shared_records(
+    table: TableDescription, is_wanted: Callable[[str], bool] = bool
+) -> Iterator[ErasureRow]:
+    """Yield the records in a table's settings, without cuts. `is_wanted` chooses among their ids."""
     for name, value in _settings(table).items():
-        if "@" not in name:
+        if "@" not in name and is_wanted(erasure_id := name.removeprefix(ERASURE)):
             keys, asked_us, regions = msgspec.json.decode(value, type=_Record)
-            erasure_id = name.removeprefix(ERASURE)
             row = ErasureRow(table.name, erasure_id, keys, asked_us, 1, asked_us, regions)
             yield with_identity(row, table)
 

@@ -12,6 +12,7 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from datamodel.items.erased_keys import ErasureRule
 from proto.wire import region_messages
 from proto.wire.answer_sizes import TooLarge
 from proto.wire.archive_messages import ArchiveReport, AskArchive
@@ -240,7 +241,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     With CAUSE_REGION there is a version for each action, which is done if that is newer than the item's. Such
     a write has no request id either. An expiry in a global table has a version too. The round of a replica's copy
     has one for each action, which is done in any case. `erased` has the keys whose items the other region has
-    erased, which this one may not know yet.
+    erased, which this one may not know yet. `unswept` are erasures that the partition's rules may lack, as after a
+    restore. Streams must show the items of neither.
 
     With an index's batch, `growth` is the change in the count and bytes of the partition's entries, if the source
     knows what they replace. The leader then need not read them. `is_repair`: the index has differed from its table,
@@ -266,6 +268,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     is_repair: bool = False
     rules_max: int = 0
     erased: list[bytes] = []
+    unswept: list[ErasureRule] = []
 
 
 class Query(msgspec.Struct, array_like=True, tag=13, gc=False):

@@ -10,7 +10,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from catalog.erasures.set_backs import has_cut_of
+from catalog.erasures.rows import ProgressRow
+from catalog.erasures.set_backs import has_cut_of, unswept_rules
 from catalog.global_tables.key_secrets import keyed_id, translates_from, why_keys_are_refused
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.watching import held_beat, why_refused
@@ -139,6 +140,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
 
     async def _apply(self, request: replication_pb2.ApplyRequest, response: _Applied) -> None:
         """Give each partition the versions of its items."""
+        if request.to_beat:
+            await self._check_not_set_back(request)
         entry = self._entry(request)
         self._check_writer(request, lambda: has_cut_of(entry.description, request.region))
         if not request.replica_id:
@@ -168,6 +171,19 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             entry = await self._refreshed(entry)
         raise _Refused(_Status.UNAVAILABLE, "the table's partitions have moved")
 
+    async def _check_not_set_back(self, request: replication_pb2.ApplyRequest) -> None:
+        """Refuse items while this region lacks a heartbeat, since it may then have lost an erasure."""
+        catalog = self._services.catalog
+        if held_beat(catalog.view.settings, request.region) >= request.to_beat:
+            return
+        try:
+            await catalog.catch_up()
+        except CatalogUnavailable as error:
+            raise _Refused(_Status.UNAVAILABLE, str(error)) from error
+        if held_beat(catalog.view.settings, request.region) < request.to_beat:
+            reason = "this region was restored from an older copy, and has taken no heartbeat since"
+            raise _Refused(_Status.UNAVAILABLE, reason)
+
     async def _write(
         self, entry: TableEntry, versions: list[_Versioned], response: _Applied
     ) -> tuple[str, list[_Versioned]]:
@@ -187,6 +203,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         self, entry: TableEntry, group: int, versions: list[_Versioned], response: _Applied
     ) -> tuple[str, list[_Versioned]]:
         """Send versions to a partition; returns as `_write`."""
+        view = self._services.catalog.view
+        table = view.tables_by_id.get(entry.table_id, entry.description)  # as new as the heartbeat
         request = Write(
             0,
             group,
@@ -197,6 +215,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             CAUSE_REGION,
             versions=[version for version, _, _ in versions],
             erased=[action.key for _, action, replaces_erased in versions if replaces_erased],
+            unswept=unswept_rules(table, view.rows(ProgressRow)),
         )
         answer = await self._services.client.request(request, APPLY_TIMEOUT_S)
         match answer:

@@ -52,7 +52,7 @@ from storagenode.replicas.leading.pending_writes import (
 )
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
-from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed, PulledWrite
+from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
 from storagenode.replicas.log_entries import ItemMutation
 from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import Remembered, TransactionChange
@@ -403,8 +403,9 @@ class Evaluator:
     def _evaluate_versions(self, request: Write) -> Effect | Refusal:
         """Evaluate another region's writes: those that are newer than the local version take effect."""
         rules, erased = request.local_indexes, frozenset(request.erased)
-        unruled = request.unruled if isinstance(request, PulledWrite) else []
-        matcher = Matcher((keys, keys) for keys in unruled)
+        unruled = [each for each in request.unswept if not self._feed.has_erasure(each)]
+        matcher = Matcher((each.keys, each) for each in unruled)
+        proposed = Proposed(self._overlay, self._proposals, self._draft.timestamp)
 
         def read(key: bytes) -> Stored | None:
             found = self._stored_or_hidden(key)
@@ -413,12 +414,13 @@ class Evaluator:
             is_erased = key in erased
             if unruled and not is_erased:
                 name = self._feed.partition_name
-                is_erased = bool(matcher.matching(open_item(found[0], (name,))[name]))
+                matching = matcher.matching(open_item(found[0], (name,))[name])
+                is_erased = any(e.hides(self._versions.version_of(key, proposed)) for e in matching)
             return Hidden(*found) if is_erased else found
 
         effect, rests_on = self._versions.evaluate(
             request,
-            Proposed(self._overlay, self._proposals, self._draft.timestamp),
+            proposed,
             read if erased or unruled or self._feed.erasing else self.stored,
             self._feed.recorder,
             Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None,

@@ -267,6 +267,11 @@ class LeaderFeed(EntryPart):
         assert self._state.rules is not None, "the partition has rules"
         return self._state.rules.key_names[0]
 
+    def has_erasure(self, rule: ErasureRule) -> bool:
+        """Whether the partition's rules have an erasure, with whichever cuts."""
+        own = () if self.erasing is None else self.erasing.erasures
+        return any((each.asked_us, each.keys) == (rule.asked_us, rule.keys) for each in own)
+
     def takes_note(self, batch: FeedBatch) -> bool:
         """Whether a batch is in sequence and has nothing for this partition; if so, note it unlogged."""
         stands, _ = self.stands_at(batch.source)

@@ -10,7 +10,7 @@ refused, whoever sends it (`repair_state.suspect_upto_us`). Only erased versions
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from datamodel.items.erased_keys import ErasedKeys, ErasureRule
+from datamodel.items.erased_keys import ErasureRule
 from proto.wire.feed_messages import CAUSE_ERASURE, CAUSE_EXPIRY
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Reason, Refused, Write
@@ -54,11 +54,9 @@ class PulledWrite(Write, frozen=True):
 
     Attributes:
         is_admitted: Whether an operator has said that its items are wanted, however old they are.
-        unruled: Erasures that the partition's rules lack, as after a restore. Streams must not show their items.
     """
 
     is_admitted: bool = False
-    unruled: list[ErasedKeys] = []  # noqa: RUF012  # msgspec copies it
 
 
 class Owner(Protocol):

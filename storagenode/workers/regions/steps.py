@@ -17,17 +17,16 @@ from typing import Final, NamedTuple
 
 import grpc
 
-from catalog.erasures.rows import ProgressRow, row_name
-from catalog.erasures.set_backs import has_cut_of
-from catalog.erasures.sharing import shared_records
+from catalog.erasures.rows import ProgressRow
+from catalog.erasures.set_backs import has_cut_of, unswept_rules
 from catalog.global_tables.key_secrets import keyed_id
 from catalog.global_tables.watching import WATCH, why_refused
 from datamodel.errors import MalformedItem
-from datamodel.items.erased_keys import ErasedKeys
+from datamodel.items.erased_keys import ErasureRule
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
-from proto.wire.feed_messages import CAUSE_REGION, TableRules
+from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailable, Write, Written
 from proto.wire.region_messages import OLD_ITEMS, TOO_OLD, Entry, PeerRule, RepairRule, Repairs
@@ -250,18 +249,10 @@ class Step:
             await self._write(response.versions)
         return upto
 
-    def _unruled_erasures(self, rules: TableRules) -> list[ErasedKeys]:
-        """Return the erasures that the table's row tells of, and that this region's admin has yet to begin."""
+    def _unswept_rules(self) -> list[ErasureRule]:
         view = self._shared.peers.access().view
-        if (table := view.tables_by_id.get(self._replica.table_id)) is None:
-            return []
-        progress, ruled = view.rows(ProgressRow), {each.keys for each in rules.erasures}
-        return [
-            row.keys
-            for row in shared_records(table)
-            if row.keys not in ruled
-            and not ((known := progress.get(row_name(row))) and known.is_swept)
-        ]
+        table = view.tables_by_id.get(self._replica.table_id)
+        return [] if table is None else unswept_rules(table, view.rows(ProgressRow))
 
     async def _call(
         self, ranges: list[PullRequest.Range], bytes_max: int, timeout_s: float
@@ -348,7 +339,7 @@ class Step:
             rules.local_indexes,
             CAUSE_REGION,
             versions=[(each.timestamp, each.region) for each in versions],
-            unruled=self._unruled_erasures(rules),
+            unswept=self._unswept_rules(),
             is_admitted=self._peer.region in self._rule.admitted and not self._is_scheduled,
         )
         answers: asyncio.Queue[Message] = asyncio.Queue()

@@ -1,6 +1,7 @@
 """No region's stream shows an item that an erasure takes, in whichever order the region hears of things."""
 
 import asyncio
+from contextlib import contextmanager
 from dataclasses import replace
 from unittest import mock
 
@@ -9,6 +10,7 @@ import pytest
 from admin.control.access.gate import Gate
 from admin.control.erasures import eraser
 from admin.control.jobs import NotYet
+from router.regions import service
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.workers.regions import batches, source, steps
 from tests.simulation.clusters.copies import call, images_of
@@ -92,6 +94,21 @@ def a_repair_comes_first(scene):
     finish_and_check(scene)
 
 
+@contextmanager
+def slow_erasers():
+    """No admin puts an erasure into the partitions' rules meanwhile."""
+    is_slow, reconcile = [True], eraser.Eraser.reconcile
+
+    async def later(self):
+        while is_slow:  # noqa: ASYNC110  # the scene ends it from outside the admin's loop
+            await asyncio.sleep(0.5)
+        await reconcile(self)
+
+    with mock.patch.object(eraser.Eraser, "reconcile", later):
+        yield
+    is_slow.clear()
+
+
 def a_region_is_set_back(scene):
     fill(scene)
     images = images_of(scene.b)
@@ -101,19 +118,33 @@ def a_region_is_set_back(scene):
     scene.until(lambda: GONE[1] in items_in(scene.b), "not-sent")
     scene.wait(2.0)  # so that only a repair brings it again
     scene.cut("a", "b")
-    is_slow, reconcile = [True], eraser.Eraser.reconcile
-
-    async def later(self):  # the repair is to come before the admin learns of the erasure
-        while is_slow:  # noqa: ASYNC110  # the scene ends it from outside the admin's loop
-            await asyncio.sleep(0.5)
-        await reconcile(self)
-
-    with mock.patch.object(eraser.Eraser, "reconcile", later):
+    with slow_erasers():
         scene.bring_back(images)
         assert set(GONE) < set(with_secret(scene.b))
         scene.mend()
         scene.until(lambda: with_secret(scene.b) == sorted(NEIGHBOURS), "not-repaired")
-    is_slow.clear()
+    finish_and_check(scene)
+
+
+def a_write_reaches_a_restored_region(scene):
+    """It is sent before the first heartbeat, and again before the region's admin has acted."""
+    fill(scene)
+    images = images_of(scene.b)
+    erase(scene, scene.a)
+    await_done(scene, scene.a)
+    scene.wait(8.0)  # longer than the clocks differ
+    scene.cut("a", "b")
+    with slow_erasers():
+        scene.bring_back(images)
+        assert set(GONE) < set(with_secret(scene.b))
+        write_new(scene.a, GONE[1])
+        call(scene.a, "DeleteItem", TableName=TABLE, Key={"pk": {"S": GONE[2]}})
+        lost = scene.network.lost_calls = {("a", "Beat"), ("a", "Exchange"), ("b", "Exchange")}
+        scene.network.reconnect("a", "b")
+        scene.network.reconnect("b", "a")
+        scene.wait(8.0)
+        scene.network.lost_calls = lost - {("a", "Beat")} | {("b", "Pull")}
+        scene.until(lambda: GONE[1] not in with_secret(scene.b), "not-sent")
     finish_and_check(scene)
 
 
@@ -135,6 +166,7 @@ def writes_come_before_the_sweep(scene):
         deletions_come_first,
         a_repair_comes_first,
         a_region_is_set_back,
+        a_write_reaches_a_restored_region,
         writes_come_before_the_sweep,
     ],
 )
@@ -154,7 +186,12 @@ def as_an_expiry(view, partition, batch, record, take=batches._take_expiry):
             rewritten(Evaluator, "_evaluate_versions", "frozenset(request.erased)", "()"),
         ),
         (deletions_come_first, (batches, "_take_expiry", as_an_expiry)),
-        (a_region_is_set_back, (steps.Step, "_unruled_erasures", lambda *_: [])),
+        (a_region_is_set_back, (steps, "unswept_rules", lambda *_: [])),
+        (a_write_reaches_a_restored_region, (service, "unswept_rules", lambda *_: [])),
+        (
+            a_write_reaches_a_restored_region,
+            (service.RegionService, "_check_not_set_back", mock.AsyncMock()),
+        ),
         (a_repair_comes_first, (source, "_may_replace_erased", lambda *_: False)),
     ],
 )
