@@ -13,7 +13,14 @@ from dataclasses import replace
 from typing import Literal, NamedTuple
 
 from catalog.backups.rows import BackupRow
-from catalog.erasures.rows import ErasureRow, is_of, pasts_of, uuids_of, with_identity
+from catalog.erasures.rows import (
+    ErasureRow,
+    covered_uuids,
+    is_of,
+    pasts_of,
+    uuids_of,
+    with_identity,
+)
 from catalog.json_rows import table_of_text
 from catalog.tables.lineage import ANCESTORS_MAX, Ancestor, past_of
 from catalog.tables.system_tables import is_system
@@ -154,7 +161,7 @@ def family_keys(
     return [
         row.keys
         for row in records
-        if not above.isdisjoint(row.uuids) or any(is_of(row, each) for each in family)
+        if not above.isdisjoint(covered_uuids(row)) or any(is_of(row, each) for each in family)
     ]
 
 

@@ -137,8 +137,13 @@ def with_identity(row: ErasureRow, table: TableDescription) -> ErasureRow:
     return replace(
         row,
         uuids=tuple(sorted({*row.uuids, *uuids_of(table)})),
-        pasts=tuple(dict.fromkeys((*row.pasts, *elsewhere))),
+        pasts=tuple(dict.fromkeys((*row.pasts, *elsewhere, *table.lineage.inherited))),
     )
+
+
+def covered_uuids(row: ErasureRow) -> set[str]:
+    """Return the TableIds of a record's table, and those of the strong past that it has inherited."""
+    return {*row.uuids, *(each.uuid for each in row.pasts if each.cluster and not each.is_ancestor)}
 
 
 def is_of(row: ErasureRow, table: TableDescription) -> bool:

@@ -15,6 +15,7 @@ from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.erasures.relatives import KnownTable
 from catalog.erasures.rows import (
     ErasureRow,
+    covered_uuids,
     deletes_from,
     is_of,
     pasts_of,
@@ -90,19 +91,36 @@ def with_entered_lineage(
         if member.table_uuid:
             past = past_of(member.table_uuid, source.key_schema.secret)
             pasts += _elsewhere([past], member.region, now_us)
-    return _with_former(replace(stretch, lineage=Lineage((), source.lineage.ancestors)), pasts)
+    return _with_former(replace(stretch, lineage=replace(source.lineage, former=())), pasts)
 
 
 def with_left_lineage(
     target: TableDescription, stretch: TableDescription, region: str
 ) -> TableDescription:
     """Return a region's row that has become regional, with all that the stretch row knew of the table."""
-    ancestors = stretch.lineage.ancestors or target.lineage.ancestors
+    lineage = replace(
+        stretch.lineage, ancestors=stretch.lineage.ancestors or target.lineage.ancestors
+    )
     pasts = [
         *_elsewhere(target.lineage.former, region, ALL_TIMES_US),
         *_elsewhere(pasts_of(stretch), STRETCH, ALL_TIMES_US),
     ]
-    return _with_former(replace(target, lineage=Lineage((), ancestors)), pasts)
+    return _with_former(replace(target, lineage=replace(lineage, former=())), pasts)
+
+
+def with_inherited_past(replica: TableDescription, source: TableDescription) -> TableDescription:
+    """Return a new eventual replica that knows its source's times as a strong table, since it may outlive that."""
+    assert source.replication is not None, "it has asked for the replica"
+    pasts, ids, until_us = source.lineage.inherited, _inherited_ids(source), _since_us(source)
+    if any(each.cluster for each in source.lineage.former):
+        region = source.replication.region
+        pasts += tuple(
+            each if each.cluster else replace(each, cluster=region, until_us=until_us)
+            for each in pasts_of(source)
+        )
+    if _lacks_own_history(source):
+        ids += tuple((each, until_us) for each in _global_ids(source))
+    return replace(replica, lineage=replace(replica.lineage, inherited=pasts, inherited_ids=ids))
 
 
 # --- requests ---
@@ -134,8 +152,18 @@ def _global_ids(table: TableDescription) -> tuple[str, ...]:
     return () if is_inherited and table.replication is None else table.former_global_ids
 
 
+def _inherited_ids(table: TableDescription) -> tuple[tuple[str, int], ...]:
+    """Return `Lineage.inherited_ids`, also of a replica that 1.0.0rc2 made."""
+    parted = () if _global_ids(table) else table.former_global_ids
+    return (*table.lineage.inherited_ids, *((each, _since_us(table)) for each in parted))
+
+
 def lacks_history(table: TableDescription) -> bool:
-    """Whether a table has had conversions that its lineage lacks, since they were made before 1.0.0rc3."""
+    """Whether a table or its source has had conversions that its lineage lacks, as those before 1.0.0rc3."""
+    return bool(_inherited_ids(table)) or _lacks_own_history(table)
+
+
+def _lacks_own_history(table: TableDescription) -> bool:
     known = uuids_of(table).union(*(each.uuids for each in table.lineage.ancestors))
     times_strong = sum(each.cluster == STRETCH for each in table.lineage.former)
     return times_strong < len(_global_ids(table)) or any(
@@ -154,7 +182,7 @@ def with_history(
     A region that only a global id hints at may be any of the stretch cluster's `regions`. What the table was
     restored from is no part of it, though a restored strong table keeps the global id.
     """
-    secret, ids = table.key_schema.secret, set(_global_ids(table))
+    secret = table.key_schema.secret
     others = {uuid for each in table.lineage.ancestors for uuid in each.uuids}
     texts = {row.table_id: row.table for row in backups if row.table_name == table.name}
     # Each time as a strong table: its global id if that is known, and its TableIds by cluster.
@@ -167,20 +195,31 @@ def with_history(
         if saved.strong is not None:
             members = {e.region: e.table_uuid for e in saved.strong.members if e.table_uuid}
             times.append((saved.strong.global_id, {STRETCH: saved.uuid} | members))
-    known = uuids_of(table)
-    sources = {_source_of(each) for each in ids} - known - others
-    found: dict[str, Collection[str]] = dict.fromkeys(sorted(sources), regions)
-    for _ in times:  # each may be linked to the table only by another
-        for global_id, uuids in times:
-            is_linked = global_id in ids or not (known | found.keys()).isdisjoint(uuids.values())
-            if is_linked and others.isdisjoint(set(uuids.values()) - known):
-                found |= {uuid: [cluster] for cluster, uuid in uuids.items() if uuid not in known}
-    pasts = (
-        replace(past_of(uuid, secret, _since_us(table)), cluster=cluster)
-        for uuid, clusters in found.items()
-        for cluster in clusters
+
+    def linked(ids: set[str], known: set[str], until_us: int) -> list[Past]:
+        sources = {_source_of(each) for each in ids} - known - others
+        found: dict[str, Collection[str]] = dict.fromkeys(sorted(sources), regions)
+        for _ in times:  # each may be linked to the table only by another
+            for global_id, uuids in times:
+                is_linked = global_id in ids or not (known | found.keys()).isdisjoint(
+                    uuids.values()
+                )
+                if is_linked and others.isdisjoint(set(uuids.values()) - known):
+                    found |= {uuid: [name] for name, uuid in uuids.items() if uuid not in known}
+        return [
+            replace(past_of(uuid, secret, until_us), cluster=cluster)
+            for uuid, clusters in found.items()
+            for cluster in clusters
+        ]
+
+    inherited = (
+        replace(past, until_us=ALL_TIMES_US) if past.cluster == STRETCH else past
+        for global_id, until_us in _inherited_ids(table)
+        for past in linked({global_id}, set(), until_us)
     )
-    return _with_former(table, pasts)
+    lineage = replace(table.lineage, inherited=(*table.lineage.inherited, *inherited))
+    own = linked(set(_global_ids(table)), uuids_of(table), _since_us(table))
+    return _with_former(replace(table, lineage=lineage), own)
 
 
 def with_members(row: ErasureRow, table: TableDescription, suspects: Sequence[str]) -> ErasureRow:
@@ -225,13 +264,14 @@ def with_pasts_of(row: ErasureRow, other: ErasureRow, region: str) -> ErasureRow
 def stand_in(row: ErasureRow, known: Sequence[KnownTable]) -> TableDescription | None:
     """Return a table with a record's TableIds, by which a cluster finds its relatives; None if it has none."""
     own = [each.table for each in known if is_of(row, each.table)]
+    uuids = covered_uuids(row)
     below = [
         replace(each.table, uuid=row.uuids[0], former_uuid="", lineage=Lineage())
         for each in known
-        if any(not above.uuids.isdisjoint(row.uuids) for above in each.table.lineage.ancestors)
+        if any(not above.uuids.isdisjoint(uuids) for above in each.table.lineage.ancestors)
     ]
     table = next(iter((*own, *below)), None)
-    return table and _with_former(table, (Past(each, b"") for each in row.uuids))
+    return table and _with_former(table, (Past(each, b"") for each in sorted(uuids)))
 
 
 def is_passed_over(

@@ -71,10 +71,15 @@ class Lineage:
         former: Its own earlier TableIds. One that a key conversion has replaced has no `until_us`, since this
             cluster has its states. With a time, another cluster has them, and gets a copy of each erasure's record.
         ancestors: The nearest first.
+        inherited: For a replica of a table that had been strong, that table's states of those times. Erasures
+            cover them. They are not `former`, since the two may part, and are different tables from then on.
+        inherited_ids: The global ids of such times that 1.0.0rc2 has not noted, each with the time of their end.
     """
 
     former: tuple[Past, ...] = ()
     ancestors: tuple[Ancestor, ...] = ()
+    inherited: tuple[Past, ...] = ()
+    inherited_ids: tuple[tuple[str, int], ...] = ()
 
 
 NO_LINEAGE: Final = Lineage()

@@ -34,15 +34,18 @@ def erase(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextI
         where = " The table is deleted, so its last backup was counted." * count.is_of_backup
         matches = f"The erasure matches {amount}.{where}{' It repeats an earlier one.' * count.is_repeated}"
         matches = "\n".join((matches, *map(_relative_line, checked.relatives)))
+        if checked.waits_for:
+            matches += f"\nThe earlier one waits for: {printable(checked.waits_for)}"
         if flags.dry_run:
             answer |= {
                 "count": _count_as_json(count),
                 "relatives": list(map(plain, checked.relatives)),
+                "waits_for": checked.waits_for or None,
             }
             print(json.dumps(answer) if flags.json else matches, file=out)
             if not count.is_repeated:
                 return EXIT_WOULD_CHANGE
-            return EXIT_INCOMPLETE if checked.relatives else 0
+            return EXIT_INCOMPLETE if checked.relatives or checked.waits_for else 0
         print(matches, file=err)
         if not request.HasField("max_items"):
             loss = (

@@ -99,7 +99,8 @@ def why_clusters_refuse(context: AdminContext, subject: KnownTable, home: Home) 
         return "it is in quarantine, which `quorate jobs` explains"
     if subject.is_deleted and stretch is not None and not stretch.is_ready:
         return "it may live on in another region, and the stretch cluster does not answer"
-    if not (own.strong or own.former_global_ids or home.table != own):
+    has_inherited = own.lineage.inherited or own.lineage.inherited_ids
+    if not (own.strong or own.former_global_ids or home.table != own or has_inherited):
         return ""
     if stretch is not None and stretch.is_ready:
         if stretch.view.is_at_least(Version.RC3):

@@ -65,6 +65,11 @@ class Installation:
         code = await asyncio.to_thread(erase, self._targets[region], flags, out, io.StringIO())
         return code, json.loads(out.getvalue())["erasures"][-1]
 
+    async def dry_run(self, region):
+        """Return the exit code of a dry run."""
+        flags, said = _parser().parse_args(("erase", "items", PREFIX, "--dry-run")), io.StringIO()
+        return await asyncio.to_thread(erase, self._targets[region], flags, said, said)
+
     async def in_stretch(self, *words):
         """Run a command on backups in the stretch cluster, which must succeed."""
         flags, said = _parser().parse_args(words), io.StringIO()
@@ -342,8 +347,10 @@ async def test_a_cluster_that_has_not_learnt_the_record_is_named(idle, stays_str
         code, report = await all_.erase(THERE, PREFIX, "--max-items=2", wait_s=2)
         assert (code, report["left"]) == (4, 0), report
         assert away in report["waits_for"]
+        assert await all_.dry_run(THERE) == 4
         idle.clear()
         await all_.done(THERE)
+        assert await all_.dry_run(THERE) == 0
         assert await all_.restored(HERE, regional) == KEPT
 
 
@@ -418,6 +425,47 @@ async def test_an_eventual_replica_waits_for_the_clusters_of_the_strong_past(
         assert await all_.restored(THIRD, strong.replace(HERE, THIRD)) == KEPT
 
 
+@pytest.mark.parametrize(
+    ("is_from_rc2", "has_parted"), [(False, False), (False, True), (True, True)]
+)
+@on_loop
+async def test_a_replica_that_outlives_its_source_covers_the_strong_past(
+    monkeypatch, is_from_rc2, has_parted
+):
+    if is_from_rc2:
+        convert_as_rc2(monkeypatch)
+    async with filled() as all_:
+        db = all_.db
+        regional = await all_.back_up(HERE, "regional")
+        await make_strong(db)
+        strong = await all_.back_up(HERE, "strong")
+        await all_.make_regional(HERE)
+        await db.on_table("UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": THERE}}])
+        here, there = (all_.admin(region).catalog.view for region in (HERE, THERE))
+        await until(lambda: "items" in there.tables and not (here.jobs or there.jobs))
+        if has_parted:
+            await db.on_table("UpdateTable", THERE, DisassociationProtectionEnabled=False)
+            await until(lambda: not (here.jobs or there.jobs))
+            leave = {"RegionName": THERE, "DisassociationMode": "WAIT_FOR_REPLICATION"}
+            await db.on_table("UpdateTable", THERE, ReplicaUpdates=[{"Disassociate": leave}])
+            await until(lambda: here.tables["items"].replication is None)
+            own = await all_.back_up(HERE, "own")
+        else:
+            await db.on_table(
+                "UpdateTable", THERE, ReplicaUpdates=[{"Delete": {"RegionName": HERE}}]
+            )
+            await until(lambda: "items" not in here.tables)
+        await until(lambda: there.tables["items"].replication is None)
+
+        code, report = await all_.erase(THERE, PREFIX, "--max-items=2")
+        assert (code, report["deleted"]) == (0, 2), report
+        assert await all_.restored(THIRD, strong.replace(HERE, THIRD)) == KEPT
+        assert await all_.restored(HERE, regional) == KEPT
+        assert backups_in(report) >= {("regional", HERE), ("strong", "the stretch cluster")}
+        if has_parted:
+            assert await db.keys() == await all_.restored(HERE, own) == GONE + KEPT
+
+
 @on_loop
 async def test_a_table_that_another_region_has_restored_is_named_and_kept():
     async with filled() as all_:
@@ -429,8 +477,10 @@ async def test_a_table_that_another_region_has_restored_is_named_and_kept():
         found = [(each["kind"], each["name"], each["region"]) for each in report["relatives"]]
         assert (code, found) == (4, [("descendant", "copy0", THIRD)])
         assert (await db.call("Scan", THIRD, TableName="copy0"))["Count"] == len(GONE + KEPT)
+        assert await all_.dry_run(HERE) == 4
         await all_.erase(THIRD, PREFIX, "--max-items=2", table="copy0")
         await all_.done(HERE)
+        assert await all_.dry_run(HERE) == 0
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from catalog.backups.rows import ArchiveRow, RegionPeriod
-from catalog.erasures.strong_tables import lacks_history, with_history
+from catalog.erasures.strong_tables import ALL_TIMES_US, lacks_history, with_history
 from catalog.tables.lineage import Ancestor, Lineage, past_of
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema
@@ -50,5 +50,10 @@ def test_what_a_table_was_restored_from_is_not_its_own_history():
 
 def test_a_replica_that_has_parted_from_its_source_does_not_take_that_for_its_history():
     parted = replace(RETURNED, created_ms=201)
-    assert (lacks_history(parted), found(parted)) == (False, [])
+    assert (lacks_history(parted), found(parted)) == (True, [])
+    inherited = with_history(parted, (), [archive("strong", a="in-a")], REGIONS).lineage.inherited
+    assert {(e.uuid, e.until_us) for e in inherited} == {
+        ("in-a", 200_000),
+        ("strong", ALL_TIMES_US),
+    }
     assert lacks_history(replace(RETURNED, created_ms=200))

@@ -15,7 +15,7 @@ from catalog.backups.exports import ExportRow
 from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.erasures.relatives import Relative, known_tables, relatives
-from catalog.erasures.rows import ErasureRow, is_of, is_own_past, uuids_of
+from catalog.erasures.rows import ErasureRow, covered_uuids, is_of, is_own_past, uuids_of
 from catalog.json_rows import table_of_text
 from catalog.tables.lineage import Ancestor
 from catalog.tables.table_descriptions import MS_PER_DAY
@@ -103,11 +103,15 @@ class Holders:
     ) -> Iterator[Holder]:
         """Yield the table's backups and archive, and the backups of its ancestors."""
         above = {uuid for each in family if each.ancestor for uuid in each.ancestor.uuids}
+
+        def is_covered(name: str, uuid: str) -> bool:
+            return is_own_past(row, name, {uuid}) or uuid in covered_uuids(row)
+
         for each in stored:
-            is_own = each.holds_us <= row.at_us and is_own_past(row, each.table_name, {each.uuid})
+            is_own = each.holds_us <= row.at_us and is_covered(each.table_name, each.uuid)
             if is_own or each.uuid in above:
                 yield each.holder
-        own = (each for each in windows if is_own_past(row, each.row.table_name, {each.uuid}))
+        own = (each for each in windows if is_covered(each.row.table_name, each.uuid))
         if times := [last_ms for each in own if (last_ms := each.last_ms(row)) is not None]:
             yield Holder("archive", row.table_name, max(*times, self._now_ms()))
         for ancestor in (each.ancestor for each in family if each.ancestor and not each.known):
