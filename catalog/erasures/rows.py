@@ -9,7 +9,7 @@ under that name up to its time.
 
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from catalog.json_rows import json_row_kind
@@ -41,6 +41,7 @@ class ErasureRow:
         is_swept: Whether this cluster has deleted all of its items once.
         is_exact, escaped_us: Those of its `ErasureRule`. An exact erasure ends here with this region's sweep.
         further_cut_us: This region's cut after it was restored (`set_backs`); `NO_CUT` while that is due.
+        cut_rules: For a regional table, its id and the version of the rules that all partitions had at the cut.
     """
 
     table_name: str
@@ -58,6 +59,7 @@ class ErasureRow:
     is_exact: bool = False
     further_cut_us: int = 0
     escaped_us: int = 0
+    cut_rules: tuple[int, int] = (0, 0)
 
     @property
     def is_of_descendant(self) -> bool:
@@ -88,6 +90,7 @@ class ProgressRow:
         is_purged: Whether they were rewritten since the last deletion, if there was one.
         reason: What it waits for, as a phrase for people.
         rewrites_now: Whether the request wants this region's disks rewritten at once, and not within a day.
+        set_back, further_cut_us: Those of its `ErasureRule`, until it is settled. The bounds can show sort keys.
     """
 
     table_name: str
@@ -105,6 +108,8 @@ class ProgressRow:
     reason: str = ""
     version: int = 1
     rewrites_now: bool = False
+    set_back: tuple[tuple[bytes, bytes], ...] = field(default=(), repr=False)
+    further_cut_us: int = 0
 
 
 def row_name(row: ErasureRow | ProgressRow) -> str:
@@ -178,6 +183,13 @@ def filters_of(rows: Iterable[ErasureRow], table: TableDescription, uuid: str) -
         else:
             found += [of_past(row, past) for past in row.pasts if past.uuid == uuid]
     return found
+
+
+def cut_rules_version(row: ErasureRow, table: TableDescription) -> int:
+    """Return the rules' version below which a regional table's partition is older than the cut; 0 if unknown."""
+    table_id, version = row.cut_rules
+    is_known = table_id == table.table_id and table.replication is None
+    return version if is_known and deletes_from(row, table) else 0
 
 
 def deletes_from(row: ErasureRow, table: TableDescription | None, table_id: int = 0) -> bool:

@@ -11,6 +11,9 @@ It takes no items before that heartbeat either, since its streams would show the
 From then on, arriving items bring the erasures with them (`unswept_rules`).
 
 Its writes from before the restore come back from the other regions, under its number, and so they stay.
+
+A regional table has no other copy of its later writes. So only the partitions whose rules are older than those of
+the first cut get a further one (`with_set_back`). They have no write from between that cut and the set-back.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,7 +22,7 @@ from dataclasses import replace
 import msgspec
 
 from catalog.cluster_version import Version
-from catalog.erasures.rows import ErasureRow, ProgressRow, rows_prefix
+from catalog.erasures.rows import ErasureRow, ProgressRow, cut_rules_version, rows_prefix
 from catalog.erasures.sharing import (
     RegionState,
     other_regions,
@@ -34,7 +37,7 @@ from catalog.global_tables.watching import WATCH, Settings, Watch, state_of
 from catalog.regions import SharedSetting
 from catalog.rows import NodeRow
 from catalog.tables.table_descriptions import TableDescription
-from datamodel.items.erased_keys import NO_CUT, ErasureRule, Matcher
+from datamodel.items.erased_keys import NO_CUT, ErasureRule, Matcher, ranges_to_read
 
 
 def has_cut_of(table: TableDescription, region: str) -> bool:
@@ -121,6 +124,34 @@ def unswept_rules(
         cuts = tuple((name, state.cut_us) for name, state in states if state.cut_us)
         rules.append(rule_of(replace(row, cuts=cuts, further_cut_us=NO_CUT), replication.region))
     return rules
+
+
+def with_set_back(
+    progress: ProgressRow,
+    row: ErasureRow,
+    table: TableDescription,
+    versions: Mapping[tuple[bytes, bytes], int],
+) -> ProgressRow:
+    """Return progress that awaits a further cut where a regional table has gone back to before the first one.
+
+    `versions` has the version of each partition's rules, by its range.
+    """
+    least = cut_rules_version(row, table)
+    places = ranges_to_read(table.table_id, table.key_schema, [row.keys])
+    older = [
+        (start, end)
+        for (start, end), version in versions.items()
+        if version < least and any(low < end and start < high for low, high in places)
+    ]
+    if not older:
+        return progress
+    ranges: list[tuple[bytes, bytes]] = []
+    for start, end in sorted((*older, *(() if progress.is_swept else progress.set_back))):
+        if ranges and start <= ranges[-1][1]:
+            ranges[-1] = ranges[-1][0], max(ranges[-1][1], end)
+        else:
+            ranges.append((start, end))
+    return replace(progress, set_back=tuple(ranges), further_cut_us=NO_CUT)
 
 
 def with_further_cut_due(

@@ -13,7 +13,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from catalog.erasures.rows import ErasureRow, ProgressRow, row_name, with_identity
+from catalog.erasures.rows import (
+    ErasureRow,
+    ProgressRow,
+    cut_rules_version,
+    row_name,
+    with_identity,
+)
 from catalog.global_tables.members import State, members_of
 from catalog.global_tables.shared_settings import ERASURE, of_region, with_settings
 from catalog.regions import region_number
@@ -163,22 +169,25 @@ def with_own_cut(row: ErasureRow, region: str, cut_us: int) -> ErasureRow:
     return replace(row, cuts=tuple(sorted((*row.cuts, (region, cut_us)))))
 
 
-def rule_of(row: ErasureRow, region: str) -> ErasureRule:
+def rule_of(row: ErasureRow, region: str, progress: ProgressRow | None = None) -> ErasureRule:
     """Return a record's rule for the partitions in a region."""
     cuts = dict.fromkeys(row.regions, NO_CUT) | dict(row.cuts)
     numbered = {region_number(name): cut for name, cut in cuts.items()}
     if region in cuts:
         numbered[0] = row.further_cut_us or cuts[region]
     asked_us, listed = row.asked_us or row.at_us, tuple(sorted(numbered.items()))
-    return ErasureRule(row.keys, asked_us, listed, row.is_exact, row.escaped_us)
+    rule = ErasureRule(row.keys, asked_us, listed, row.is_exact, row.escaped_us)
+    if progress is None:
+        return rule
+    return replace(rule, set_back=progress.set_back, further_cut_us=progress.further_cut_us)
 
 
 def in_hand(rows: Iterable[ErasureRow], progress: Mapping[str, ProgressRow]) -> list[ErasureRow]:
     """Return the unsettled erasures that fit into a table's rules, the newest first. `progress` is by their ids."""
     chosen, count = [], 0
     for row in sorted(rows, key=lambda row: (-row.asked_us, row.erasure_id)):
-        if not progress[row.erasure_id].is_settled:
-            count += len(row.keys.digests)
+        if not (state := progress[row.erasure_id]).is_settled:
+            count += min(len(row.keys.digests) + len(state.set_back), RULE_KEYS_MAX)
             if count <= RULE_KEYS_MAX:
                 chosen.append(row)
     return chosen
@@ -194,9 +203,11 @@ def with_erasures(
     """Return a table, in the same version, with the rules and settings of its erasures; itself if it has them."""
     rows = list(rows)
     unsettled = in_hand(rows, progress)
-    rules = tuple(rule_of(row, region) for row in unsettled)
+    rules = tuple(rule_of(row, region, progress[row.erasure_id]) for row in unsettled)
     if rules != table.erasing:
-        table = replace(table, erasing=rules, rules_version=table.rules_version + 1)
+        # A catalog that was set back skips ahead, or a later recovery would take the partitions for older ones.
+        version = max([table.rules_version + 1, *(cut_rules_version(e, table) for e in unsettled)])
+        table = replace(table, erasing=rules, rules_version=version)
     if table.replication is None:
         return table
     unsent = (row for row in rows if row.further_cut_us and not progress[row.erasure_id].is_sent)

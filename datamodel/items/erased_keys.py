@@ -77,6 +77,8 @@ class ErasureRule:
         is_exact: Whether no version that it hides stays after the sweep, or is stored later. Those that turn out
             to be later writes come from their region again.
         escaped_us: After a restore, the time from which other regions may have this replica's versions; 0: never.
+        set_back: The keyspace ranges of a regional table that have gone back to before the erasure.
+        further_cut_us: The cut that holds in those, or `NO_CUT`. See `at`.
     """
 
     keys: ErasedKeys
@@ -84,6 +86,14 @@ class ErasureRule:
     cuts: tuple[tuple[int, int], ...] = ()
     is_exact: bool = False
     escaped_us: int = 0
+    set_back: tuple[tuple[bytes, bytes], ...] = field(default=(), repr=False)
+    further_cut_us: int = 0
+
+    def at(self, key: bytes) -> "ErasureRule":
+        """Return the rule for the item with a keyspace key."""
+        if not any(start <= key < end for start, end in self.set_back):
+            return self
+        return replace(self, cuts=tuple((dict(self.cuts) | {0: self.further_cut_us}).items()))
 
     def hides(self, version: tuple[int, int]) -> bool:
         """Whether an item with one of the keys, in this version, is erased or may yet turn out to be."""

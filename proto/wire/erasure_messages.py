@@ -43,6 +43,7 @@ class ErasurePage(msgspec.Struct, array_like=True, tag=57, gc=False, frozen=True
         position: The position of the newest record of its feed.
         indexed, sent: The positions up to which all global indexes, and all other regions, have the changes.
         trimmed: The position up to which the records are gone; None if a stream keeps them.
+        rules_version: The version of the table's rules that it has; None from a node of 1.0.0rc2.
     """
 
     id: int
@@ -55,3 +56,4 @@ class ErasurePage(msgspec.Struct, array_like=True, tag=57, gc=False, frozen=True
     indexed: int
     sent: int
     trimmed: int | None
+    rules_version: int | None = None

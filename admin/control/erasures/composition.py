@@ -26,7 +26,7 @@ class ErasuresFeature(Feature):
         require: Require,
     ) -> None:
         self.reconcilers: Sequence[Reconciler] = (
-            Eraser(context, partitions, backups.erasures.publish),
+            Eraser(context, partitions, backups.erasures),
             Rewriter(context, retentions),
         )
         live = LiveHolders(context.catalog.view, context.region, retentions, records)

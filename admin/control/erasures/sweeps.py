@@ -1,12 +1,14 @@
 """Asks the leaders of a table's partitions about erasures (`proto.wire.erasure_messages`)."""
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from admin.control.jobs import NotYet
+from catalog.erasures.rows import ErasureRow, cut_rules_version
+from catalog.rows import PartitionRow
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.erased_keys import ErasureRule, ranges_to_read
 from datamodel.items.key_encoding import table_range
@@ -27,14 +29,28 @@ class Sweeps:
 
     async def survey(self, table: TableDescription) -> dict[int, ErasurePage]:
         """Return where each of a table's own partitions stands, by group."""
-        rows = await self._catalog.fetch_partitions(table.table_id)
-        groups = [row.group for row in rows if not row.index]
-        requests = (self._client.request(AskErasure(0, group), TIMEOUT_S) for group in groups)
+        return {row.group: page for row, page in await self._surveyed(table)}
+
+    async def rules_versions(
+        self, table: TableDescription, records: Iterable[ErasureRow]
+    ) -> dict[tuple[bytes, bytes], int]:
+        """Return the version of each partition's rules by its range; none if that says nothing of these records."""
+        if not any(cut_rules_version(each, table) for each in records):
+            return {}
+        return {
+            (row.start, row.end): page.rules_version
+            for row, page in await self._surveyed(table)
+            if page.rules_version is not None
+        }
+
+    async def _surveyed(self, table: TableDescription) -> list[tuple[PartitionRow, ErasurePage]]:
+        rows = [e for e in await self._catalog.fetch_partitions(table.table_id) if not e.index]
+        requests = (self._client.request(AskErasure(0, row.group), TIMEOUT_S) for row in rows)
         answers = await asyncio.gather(*requests)
         pages = [each for each in answers if isinstance(each, ErasurePage)]
-        if len(pages) < len(groups):
+        if len(pages) < len(rows):
             raise NotYet("a partition does not answer")
-        return dict(zip(groups, pages, strict=True))
+        return list(zip(rows, pages, strict=True))
 
     async def page(
         self,

@@ -62,7 +62,7 @@ class RecoveryJobs(Feature):
         begin_archive: Callable[[int, str], Awaitable[None]],
     ) -> None:
         """Create; `begin_archive` ends the window of the table with an id, for a reason, and opens another."""
-        self._catalog = context.catalog
+        self._context, self._catalog = context, context.catalog
         self._nodes = context.nodes
         self._wall_clock = context.platform.wall_clock
         self._partitions = partitions
@@ -85,7 +85,7 @@ class RecoveryJobs(Feature):
         match job.step:
             case Step.BEGIN:
                 if job.args["items"]:
-                    await repeat_erasures(self._catalog, table)
+                    await repeat_erasures(self._context, table)
                     with suppress(NotYet):  # nothing can be archived now, which ends the window too
                         await self._begin_archive(table.table_id, "partitions were recovered")
                 return await self._go_on(replace(job, step=Step.CONFIGURE))

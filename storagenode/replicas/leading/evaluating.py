@@ -148,7 +148,7 @@ class Evaluator:
             return found
         proposed = Proposed(self._overlay, self._proposals, self._draft.timestamp)
         version = self._versions.version_of(key, proposed)
-        return Hidden(*found) if any(each.hides(version) for each in erasures) else found
+        return Hidden(*found) if any(each.at(key).hides(version) for each in erasures) else found
 
     def _erasures_of(self, body: bytes) -> list[ErasureRule]:
         """Return the unfinished erasures that have an item's partition key."""

@@ -98,7 +98,7 @@ class ErasurePages:
             return WrongPartition(request.id, request.group)
         for rule in request.rules if request.deletes else ():
             # The cut is the latest of all clocks. No write behind the sweep may be stamped before it.
-            if (cut_us := dict(rule.cuts).get(0, NO_CUT)) != NO_CUT:
+            if (cut_us := rule.further_cut_us or dict(rule.cuts).get(0, NO_CUT)) != NO_CUT:
                 replica.deciding.follow(cut_us)
         self._flush()
         found = self._read(replica, request) if request.start else _Found(b"", [])
@@ -126,6 +126,7 @@ class ErasurePages:
             _passed(self._feeder, replica),
             _passed(self._sender, replica),
             None if replica.feed.shards else replica.feed.trimmed,
+            0 if rules is None else rules.version,
         )
 
     def _read(self, replica: Replica, request: AskErasure) -> _Found:
@@ -171,7 +172,7 @@ class ErasurePages:
                     stored = record_timestamp(record), record_region(record)
                     version = stored[0], stored[1] or own
                     for number in matching:
-                        if request.rules[number].sweeps(stored):
+                        if request.rules[number].at(key).sweeps(stored):
                             found.erased.setdefault(key, (version, []))[1].append(number)
                         else:
                             found.later[number] += 1

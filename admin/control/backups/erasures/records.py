@@ -38,7 +38,11 @@ COMPARED_PER_CHANGE: Final = 10
 
 
 class ErasureRecords(Reconciler):
-    """The reconciler that gives each side the records that only the other has."""
+    """The reconciler that gives each side the records that only the other has.
+
+    Attributes:
+        is_learning: Whether this run has begun to enter records that the catalog lacked.
+    """
 
     name = "records of erasures"
 
@@ -46,6 +50,7 @@ class ErasureRecords(Reconciler):
         self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
         self._catalog = catalog
         self._prefix = prefix
+        self.is_learning = False
         self._read: dict[str, tuple[str, ErasureRow]] = {}  # by key: a copy's ETag and content
         self._learnt: set[str] = set()  # the keys of the copies that the catalog has been given
         self._pasts = RecordReader()
@@ -95,6 +100,8 @@ class ErasureRecords(Reconciler):
             self.forget()
             self.schedule.run_again()
             log.warning("the records of erasures are not copied", extra={"reason": str(error)})
+        finally:
+            self.is_learning = False
 
     async def _compare(self) -> None:
         store, prefix = self._prefix.store, self._prefix.folder
@@ -148,6 +155,7 @@ class ErasureRecords(Reconciler):
             name = rows_prefix(row.table_name) + row.erasure_id
             known = await self._catalog.fetch(ErasureRow, name)
             if known is None:
+                self.is_learning = True
                 return [insert(replace(row, version=1))], None
             both = combined(known, row)
             return [update(replace(both, version=known.version + 1))] if both != known else [], None
