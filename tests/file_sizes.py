@@ -99,22 +99,20 @@ PACKAGES = Ratchet(
     slack=300,
     advice="Delete as much as you add",
     exceptions={
-        "datamodel": Allowance(22_500, "one matcher for all erasures of a table"),
-        "catalog": Allowance(20_100, "a table's lineage, and erasures across regions"),
+        "datamodel": Allowance(22_650, "files with numbers that are long as text"),
+        "catalog": Allowance(20_300, "further cuts of erasures, and inherited strong pasts"),
         "services": Allowance(11_550, "its size when this ratchet began"),
-        "proto": Allowance(3_850, "its size when this ratchet began"),
-        "runtime": Allowance(27_300, "erasures that cover an ancestor's backups"),
+        "proto": Allowance(3_900, "erasures in the batches between regions"),
+        "runtime": Allowance(27_400, "bundles of the records of erasures"),
         "raft": Allowance(7_050, "its size when this ratchet began"),
         "router": Allowance(37_050, "the protection of daily backups, and large transactions"),
         "storagenode": Allowance(
             45_500, "large transactions, and deleting erased keys at their places"
         ),
-        "admin": Allowance(
-            49_650, "erasures count first, follow relatives, and reach strong tables"
-        ),
+        "admin": Allowance(49_800, "erasures name copies, and cut again after a set-back"),
         "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),
         "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(259_650, "erasures among relatives and regions, staging, and paces"),
+        "tests": Allowance(260_350, "set-backs of erasures, and the longest item"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
         "docs": Allowance(850, "its size when this ratchet began"),
     },
