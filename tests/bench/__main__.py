@@ -17,6 +17,7 @@ from tests.support.programs import Program, listing, run_in_turn
 
 _SUMMARIES = {
     "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
+    "latency": "gets and puts beside each job, the longest turns of the loops, and how long the jobs take",
     "features": "CPU for an item in each feature, beside a peer or floor and an earlier commit",
     "compare": "the main operations beside other systems",
     "access": "what signatures, a policy and TLS add to a get",
@@ -147,7 +148,8 @@ SUITES = {
             full="--times 20",
         ),
         Part("resources.footprint", "FOOTPRINT_ARGS", small="--puts 200"),
-        # The last, since it ends the suite in a clone that lacks the previous release.
+        # The last two, since they end the suite in a clone that lacks the previous release.
+        Part("latency", "LATENCY_ARGS", small="--rounds 1 --seconds 0.5 --items 1000"),
         Part("features", "FEATURES_ARGS", small="--scale 0.01 --turns 0.05", full="--rounds 3"),
     ),
     "large": (

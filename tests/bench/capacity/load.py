@@ -3,13 +3,16 @@
 Unlike the clients of `tests.bench.overload`, it leaves out no arrival and never retries.
 """
 
-import math
+import re
 import select
 import socket
 import ssl
 import time
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple, Protocol
+
+_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
 
 class Client(Protocol):
@@ -86,9 +89,26 @@ class Pool:
             each.close()
 
 
-class Result(NamedTuple):
-    """What became of a request. Its latency counts from when it was due, and its answer is empty if it failed."""
+def http_body_in(received: bytearray) -> bytes | None:
+    """The `answer_in` of a `Pool` that speaks HTTP."""
+    head, is_complete, body = received.partition(b"\r\n\r\n")
+    if not is_complete or len(body) < int(_LENGTH.search(head)[1]):
+        return None
+    return body if head.startswith(b"HTTP/1.1 200") else b""
 
+
+class Result(NamedTuple):
+    """What became of a request.
+
+    Attributes:
+        due: When it was to be sent, by `time.monotonic`.
+        late_s: How much later it was sent.
+        latency_s: From when it was due until its answer.
+        answer: Empty if it failed.
+    """
+
+    due: float
+    late_s: float
     latency_s: float
     answer: bytes
 
@@ -99,36 +119,44 @@ def send(
     in_flight: int,
     arrivals: Sequence[float] | None = None,
     patience_s: float = 60,
+    stop: Any = None,
 ) -> list[Result]:
     """Send all requests, at most `in_flight` at a time, and return their results in the same order.
 
     `arrivals` are the seconds from now at which they are due. A request that has to wait, for room or for this
     generator, has that wait in its latency. Without `arrivals` all are due at once, which saturates the system.
+    Once the file `stop` is readable, the requests that are not due yet are left out.
 
     Raises:
         TimeoutError: Nothing was received for `patience_s`.
     """
-    start = time.perf_counter()
-    due = [start + each for each in arrivals or [0.0] * len(requests)] + [math.inf]
+    arrivals = arrivals or [0.0] * len(requests)
     results: list[Any] = [None] * len(requests)
-    flying: dict[int, int] = {}
-    sent, descriptors = 0, [client.fileno()]
-    while flying or sent < len(requests):
+    flying: dict[int, tuple[int, float]] = {}
+    sent, count, descriptor = 0, len(requests), client.fileno()
+    watched = [descriptor] if stop is None else [descriptor, stop]
+    start = time.monotonic()
+    while flying or sent < count:
         wait_s = patience_s
-        while len(flying) < in_flight:
-            if (early_s := due[sent] - time.perf_counter()) > 0:
-                wait_s = min(early_s, patience_s)
+        while len(flying) < in_flight and sent < count:
+            if (late_s := time.monotonic() - start - arrivals[sent]) < 0:
+                wait_s = min(-late_s, patience_s)
                 break
             if (number := client.begin(requests[sent])) is None:
                 break
-            flying[number] = sent
+            flying[number] = sent, late_s
             sent += 1
         client.flush()
         # epoll itself would round the wait up to a millisecond.
-        if select.select(descriptors, (), (), wait_s)[0]:
+        ready = select.select(watched, (), (), wait_s)[0]
+        if stop in ready:
+            watched, count = [descriptor], bisect_right(arrivals, time.monotonic() - start)
+        if descriptor in ready:
             for number, answer in client.receive():
-                index = flying.pop(number)
-                results[index] = Result(time.perf_counter() - due[index], answer)
-        elif wait_s == patience_s:
+                index, late_s = flying.pop(number)
+                due = start + arrivals[index]
+                results[index] = Result(due, late_s, time.monotonic() - due, answer)
+        elif not ready and wait_s == patience_s:
             raise TimeoutError(f"no answer for {patience_s} s")
+    del results[count:]
     return results

@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tests.bench.capacity.load import Client, Pool, send
+from tests.bench.capacity.load import Client, Pool, http_body_in, send
 from tests.bench.capacity.system import Item, System, connected, new_item
 from tests.bench.overload.bystander import samples
 from tests.bench.overload.clients import signed
@@ -21,14 +21,6 @@ from tests.cluster.harness import http_get, wait_until
 from tests.support.enforcing import Server
 
 TABLE = "loaded0"
-_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
-
-
-def _answer_in(received: bytes) -> bytes | None:
-    head, is_complete, body = received.partition(b"\r\n\r\n")
-    if not is_complete or len(body) < int(_LENGTH.search(head)[1]):
-        return None
-    return body if head.startswith(b"HTTP/1.1 200") else b""
 
 
 def _key(item: Item) -> dict[str, dict[str, str]]:
@@ -63,7 +55,7 @@ class Quorate(System):
                 tls.wrap_socket(connected(url.port), server_hostname=url.hostname)
                 for _ in range(in_flight)
             ),
-            _answer_in,
+            http_body_in,
         )
 
     def _request(self, operation: str, **members: object) -> bytes:

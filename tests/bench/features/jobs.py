@@ -104,19 +104,19 @@ def _archived(run: Run) -> Table:
     table = _source(run)
     if (key := (table.name, Has.RECOVERY)) not in run.store.tables.kept:
         run.store.switch_recovery_on(table.name)
-        _back_up(run, table)  # so that the archive has its first copy
+        back_up(run, table)  # so that the archive has its first copy
         run.store.tables.kept[key] = table
     return table
 
 
-def _back_up(run: Run, table: Table) -> str:
+def back_up(run: Run, table: Table) -> str:
     answer = run.store.call("CreateBackup", TableName=table.name, BackupName="bench")
     arn, path = answer["BackupDetails"]["BackupArn"], "BackupDescription.BackupDetails.BackupStatus"
     run.store.wait_for("AVAILABLE", path, "DescribeBackup", BackupArn=arn)
     return arn
 
 
-def _restore(run: Run, arn: str) -> Table:
+def restored(run: Run, arn: str) -> Table:
     target = _target(run)
     run.store.call("RestoreTableFromBackup", TargetTableName=target.name, BackupArn=arn)
     run.store.wait_for_table(target.name)
@@ -129,17 +129,17 @@ def backup(run: Run) -> Iterator[None]:
     yield
     for _ in range(run.turns):
         with _measured(run, table.count):
-            arn = _back_up(run, table)
+            arn = back_up(run, table)
         yield
-    run.store.check_table(_restore(run, arn))
+    run.store.check_table(restored(run, arn))
 
 
 def restore(run: Run) -> Iterator[None]:
-    arn = _back_up(run, run.store.table(run.items, run.count, use="backed up"))
+    arn = back_up(run, run.store.table(run.items, run.count, use="backed up"))
     yield
     for _ in range(run.turns):
         with _measured(run, run.count):
-            target = _restore(run, arn)
+            target = restored(run, arn)
         yield
     run.store.check_table(target)
 

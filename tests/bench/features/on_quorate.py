@@ -44,12 +44,14 @@ def global_index(attribute: str, name: str) -> Members:
 class Cluster:
     """Three encrypted storage nodes, a router and an admin, which check no callers."""
 
-    def __init__(self, stack: ExitStack, directory: Path, source: Path) -> None:
+    def __init__(
+        self, stack: ExitStack, directory: Path, source: Path, flags: Sequence[str] = _FLAGS
+    ) -> None:
         self.directory, self._stack, self._source = directory, stack, source
         self._python = sys.executable if source == ROOT else python_of(source)
         self.tables = Tables()
         port = first_of_free_ports(2)
-        flags = (*_FLAGS, "--no-restart", f"--dax-ports={port}-{port + 1}")
+        flags = (*flags, "--no-restart", f"--dax-ports={port}-{port + 1}")
         self.local = LocalCluster(directory / "cluster", *flags, source=source)
         self.local.start()
         stack.callback(self._stop)
