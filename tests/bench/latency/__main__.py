@@ -110,7 +110,7 @@ class Session:
         else:
             rounds = self._take(bench.beside(scan if row == SCAN else JOBS[row].work))
         spans = [span for each in rounds for span in each.spans]
-        self._beside_s[row] = median(each.seconds for each in spans)
+        self._beside_s[row] = report.job_seconds(rounds)
         loops = {name: recorder.loop_of(pid, spans) for name, pid in bench.loops.items()}
         yield _line(report.latency_line(title, rounds, self._quiet, loops))
         if self._options.stacks:

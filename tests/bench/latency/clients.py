@@ -6,13 +6,15 @@ import math
 import multiprocessing
 import os
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from functools import partial
 from multiprocessing.connection import Connection
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from tests.bench.capacity.load import Pool, http_body_in, send
+from tests.bench.capacity.load import Pool, Result, http_body_in, send
 from tests.bench.capacity.system import connected
 from tests.bench.features.items import Items, Table
 from tests.bench.features.on_quorate import Api
@@ -25,6 +27,7 @@ LOAD_S_MAX = 110
 """After two minutes the router would close the connections that were not needed."""
 ITEMS = Items("text", 1000)
 SMALL_COUNT = 1000
+_WRITTEN = b"{}"
 
 
 class Sample(NamedTuple):
@@ -36,42 +39,16 @@ class Sample(NamedTuple):
     latency_s: float
 
 
-class Arrival(NamedTuple):
-    """A request, and the answer that it must get."""
-
-    after_s: float
-    kind: str
-    request: bytes
-    answer: bytes
-
-
 def moments(rate: float, seconds: float) -> list[float]:
     """Return the times of a Poisson process."""
     times = itertools.accumulate(random.expovariate(rate) for _ in itertools.count())
     return list(itertools.takewhile(lambda each: each < seconds, times))
 
 
-def _send(
-    parent: Connection, port: int, greeting: bytes, arrivals: Sequence[Arrival], sends_all: bool
-) -> None:
-    after_s, _, requests, _ = zip(*arrivals, strict=True)
-    with closing(Pool((connected(port) for _ in range(CONNECTIONS)), http_body_in)) as pool:
-        # A router soon closes a connection that has never been used.
-        send(pool, [greeting] * CONNECTIONS, CONNECTIONS)
-        parent.send("sending")
-        results = send(pool, requests, CONNECTIONS, after_s, stop=None if sends_all else parent)
-    parent.recv()
-    parent.send(
-        [
-            Sample(
-                due.kind,
-                got.due,
-                got.late_s,
-                got.latency_s if got.answer == due.answer else math.inf,
-            )
-            for due, got in zip(arrivals, results, strict=False)
-        ]
-    )
+def sample_of(kind: str, result: Result, answer: bytes) -> Sample:
+    """Assert that a request has failed or got this answer."""
+    assert result.answer in (answer, b""), f"a {kind} was answered wrongly: {result.answer[:300]}"
+    return Sample(kind, result.due, result.late_s, result.latency_s if result.answer else math.inf)
 
 
 def _serve(parent: Connection) -> None:
@@ -79,7 +56,17 @@ def _serve(parent: Connection) -> None:
     gc.disable()  # a collection would delay arrivals
     with suppress(EOFError, BrokenPipeError):
         while True:
-            _send(parent, *parent.recv())
+            port, greeting, requests, arrivals, sends_all = parent.recv()
+            sockets = (connected(port) for _ in range(CONNECTIONS))
+            with closing(Pool(sockets, http_body_in)) as pool:
+                # So the router has accepted them all before anything is measured.
+                send(pool, [greeting] * CONNECTIONS, CONNECTIONS)
+                parent.send("sending")
+                results = send(
+                    pool, requests, CONNECTIONS, arrivals, stop=None if sends_all else parent
+                )
+            parent.recv()
+            parent.send(results)
 
 
 class Generator:
@@ -99,18 +86,26 @@ class Generator:
 
     @contextmanager
     def sending(
-        self, store: Api, arrivals: Sequence[Arrival], *, sends_all: bool = False
-    ) -> Iterator[list[Sample]]:
-        """Send the requests that are due while the block runs, or all. Their samples are in the list afterwards."""
-        greeting = store.request("DescribeEndpoints")
-        self._pipe.send((urlsplit(store.cluster.local.http).port, greeting, arrivals, sends_all))
+        self, store: Api, requests: list[bytes], arrivals: list[float], *, sends_all: bool = False
+    ) -> Iterator[list[Result]]:
+        """Send the requests that are due while the block runs, or all. Afterwards the list has their results."""
+        port = urlsplit(store.cluster.local.http).port
+        self._pipe.send((port, store.request("DescribeEndpoints"), requests, arrivals, sends_all))
         self._pipe.recv()
-        samples: list[Sample] = []
+        results: list[Result] = []
         try:
-            yield samples
+            yield results
         finally:
             self._pipe.send("stop")
-            samples += self._pipe.recv()
+            results += self._pipe.recv()
+
+
+def _check(store: Api, table: Table, puts: Iterable[tuple[int, Sample]]) -> None:
+    """Check a table, but for the items whose last put has failed, since that may have been applied."""
+    unknown = {number for number, each in dict(puts).items() if each.latency_s == math.inf}
+    number_of = partial(table.items.number_of, is_typed=True)
+    found = (each for each in store.everything(table) if number_of(each) not in unknown)
+    store.check(table, found, set(table.numbers()) - unknown)
 
 
 class SmallTable:
@@ -118,49 +113,49 @@ class SmallTable:
 
     def __init__(self, store: Api, generator: Generator) -> None:
         self._store, self._generator = store, generator
-        self._table: Table = store.new_table(ITEMS, SMALL_COUNT)
-        numbers = self._table.shuffled
-        read, self._written = numbers[::2], numbers[1::2]
-        gets = [store.get_strong(self._table, [each]) for each in read]
-        answers = store.ask(gets)
-        store.check(self._table, (store.items_in(each)[0] for each in answers), read)
-        self._gets = list(zip(gets, answers, strict=True))
+        self._table = store.new_table(ITEMS, SMALL_COUNT)
+        read, self._written = self._table.shuffled[::2], self._table.shuffled[1::2]
+        self._gets = [store.get_strong(self._table, [each]) for each in read]
+        self._answers = store.ask(self._gets)
+        store.check(self._table, (store.items_in(each)[0] for each in self._answers), read)
         self._versions = itertools.count(1)
+        self._last_puts: dict[int, Sample] = {}
 
     @contextmanager
     def load(self) -> Iterator[list[Sample]]:
         """Send while the block runs. Afterwards the list has the samples, and the table is checked."""
-        table, before = self._table, dict(self._table.versions)
+        store, table = self._store, self._table
         # Two versions alternate, since a put that changes nothing is cheaper.
         writes = list(itertools.product(itertools.islice(self._versions, 2), self._written))
-        puts = []
-        for version, number in writes:
-            table.versions[number] = version
-            puts.append((self._store.put(table, [number]), b"{}"))
-        arrivals = sorted(
-            Arrival(after_s, kind, *each)
-            for kind, requests in ((GET, self._gets), (PUT, puts))
-            for after_s, each in zip(moments(RATES[kind], LOAD_S_MAX), itertools.cycle(requests))
-        )
-        with self._generator.sending(self._store, arrivals) as samples:
+        puts = [
+            store.put(replace(table, versions={each: version}), [each]) for version, each in writes
+        ]
+        arrivals = moments(sum(RATES.values()), LOAD_S_MAX)
+        kinds = random.choices(list(RATES), list(RATES.values()), k=len(arrivals))
+        cycles = {GET: itertools.cycle(self._gets), PUT: itertools.cycle(puts)}
+        samples: list[Sample] = []
+        with self._generator.sending(
+            store, [next(cycles[each]) for each in kinds], arrivals
+        ) as results:
             yield samples
-        assert len(samples) < len(arrivals), f"the job took over {LOAD_S_MAX} s: give fewer --items"
-        sent = [each for each in samples if each.kind == PUT]
-        table.versions = before
-        for sample, (version, number) in zip(sent, itertools.cycle(writes)):
-            if sample.latency_s < math.inf:
-                table.versions[number] = version
-        self._store.check_table(table)
+        assert len(results) < len(arrivals), f"the job took over {LOAD_S_MAX} s: give fewer --items"
+        answers, written = itertools.cycle(self._answers), itertools.cycle(writes)
+        for kind, result in zip(kinds, results, strict=False):
+            samples.append(sample_of(kind, result, next(answers) if kind == GET else _WRITTEN))
+            if kind == PUT:
+                version, number = next(written)
+                table.versions[number], self._last_puts[number] = version, samples[-1]
+        _check(store, table, self._last_puts.items())
 
 
-def indexed_puts(
-    store: Api, generator: Generator, table: Table, rate: float, seconds: float
-) -> list[Sample]:
-    """Send puts of new versions at random moments."""
-    arrivals = [
-        Arrival(each, PUT, store.put(table, table.advance(1)), b"{}")
-        for each in moments(rate, seconds)
-    ]
-    with generator.sending(store, arrivals, sends_all=True) as samples:
+def puts_at(store: Api, generator: Generator, table: Table, arrivals: list[float]) -> list[Sample]:
+    """Put new versions of a table's items, and check it."""
+    numbers, requests = [], []
+    for _ in arrivals:
+        numbers += table.advance(1)
+        requests.append(store.put(table, numbers[-1:]))
+    with generator.sending(store, requests, arrivals, sends_all=True) as results:
         pass
+    samples = [sample_of(PUT, each, _WRITTEN) for each in results]
+    _check(store, table, zip(numbers, samples, strict=True))
     return samples

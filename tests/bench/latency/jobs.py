@@ -1,9 +1,10 @@
 """What runs beside the clients. A job prepares, marks when it is seen to run, and checks its result."""
 
+import math
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from cli.connecting.flags import find_admin
@@ -11,9 +12,9 @@ from cli.main import build_parser
 from cli.operating.partitions import ask_admin
 from proto import admin_pb2
 from tests.bench.features import jobs as features
-from tests.bench.features.items import Items, Table, View
+from tests.bench.features.items import Items, Table, View, typed
 from tests.bench.features.on_quorate import WAITING_S_MAX, Api
-from tests.bench.features.store import Run, Work, in_groups
+from tests.bench.features.store import Run, Work
 from tests.bench.overload.bystander import samples
 from tests.cluster.harness import http_get, is_whole, wait_until
 
@@ -31,11 +32,15 @@ class Job(NamedTuple):
     nodes: int = 3
 
 
-def _ask(store: Api, call: Callable[[Any], Any]) -> Any:
+def _with_admin(store: Api, call: Callable[[Any], Any]) -> Any:
     flags = build_parser(command="status").parse_args(
         ["status", f"--data-dir={store.cluster.local.data_dir}"]
     )
     return ask_admin(find_admin(flags, {})[0], call)
+
+
+def _ask(store: Api, method: str, request: Any) -> Any:
+    return _with_admin(store, lambda admin: getattr(admin, method)(request))
 
 
 def _counter(store: Api, node: str, name: str) -> float:
@@ -54,37 +59,51 @@ def _replicas(store: Api, table: Table) -> list[dict[str, Any]]:
 
 def _leader(store: Api, table: Table) -> str:
     def find() -> str:
-        leaders = (each["node"] for each in _replicas(store, table) if each["role"] == "leader")
+        leaders = (
+            each["node_name"] for each in _replicas(store, table) if each["role"] == "leader"
+        )
         return next(leaders, "")
 
     return wait_until(find, WAITING_S_MAX, f"a leader of {table.name}")
 
 
-@contextmanager
-def _until_grown(run: Run, node: str, counter: str, amount: float) -> Iterator[None]:
-    """The block begins a job, which runs while a counter of a node grows by `amount`.
+def _while_growing(
+    run: Run,
+    node: str,
+    counter: str,
+    amount: float,
+    begin: Callable[[], Any],
+    again_s: float = math.inf,
+) -> None:
+    """Take the turn of a job that is seen to run while a node's counter grows by `amount`.
 
-    A scrape is work for the node too. So while the job runs, the next comes when half of the rest should be done.
+    `begin` is called again if the job has not begun after `again_s`. A scrape is work for the node too, so while
+    the job runs, the next one comes when half of the rest should be done.
     """
     before = _counter(run.store, node, counter)
     with run.meter.turn(run.count):
-        yield
-        deadline = time.monotonic() + WAITING_S_MAX
-        began = time.monotonic()
+        begin()
+        began = asked = run.meter.has_not_begun()
+        deadline = asked + WAITING_S_MAX
+        # What `begin` has written may have moved the counter too.
+        begun = _counter(run.store, node, counter) - before + amount / 20
         while (done := _counter(run.store, node, counter) - before) < amount:
-            now = time.monotonic()
-            assert now < deadline, f"{counter} grew by {done}, not {amount}"
-            if done <= amount / 100:
-                began = now
-                run.meter.has_not_begun()
-            rest_s = (now - began) * (amount - done) / max(done, 1)
+            now, rest_s = time.monotonic(), 0.0
+            assert now < deadline, f"{counter} grew by {done}, not by {amount}"
+            if done > begun:
+                rest_s = (now - began) * (amount - done) / done
+            else:
+                if now - asked > again_s:
+                    begin()
+                    asked = time.monotonic()
+                began = run.meter.has_not_begun()
             time.sleep(min(max(rest_s / 2, 0.05), 0.5))
 
 
-def _large_table(run: Run, use: str = "read") -> Table:
+def _large_table(run: Run) -> Table:
     """Return a table that rows share, once its conversion to blob files is over."""
     known = len(run.store.tables.kept)
-    table = run.store.table(run.items, run.count, use=use)
+    table = run.store.table(run.items, run.count, use="backfilled")  # as `features.backfill` asks
     if len(run.store.tables.kept) > known:
         time.sleep(BLOB_POLLS_S)
     return table
@@ -111,7 +130,7 @@ def restore(run: Run) -> None:
 
 def backfill(run: Run) -> Iterator[None]:
     """Each index is deleted again, since a table can have only twenty."""
-    store, table = run.store, _large_table(run, "backfilled")
+    store, table = run.store, _large_table(run)
 
     def indexes() -> list[dict[str, Any]]:
         described = store.call("DescribeTable", TableName=table.name)["Table"]
@@ -129,8 +148,10 @@ def backfill(run: Run) -> Iterator[None]:
 def expiry(run: Run) -> None:
     store, table = run.store, _small_copy(run, run.items)
     setting = {"Enabled": True, "AttributeName": "expires"}
-    with _until_grown(run, _leader(store, table), "items_expired", table.count):
-        store.call("UpdateTimeToLive", TableName=table.name, TimeToLiveSpecification=setting)
+    begin = partial(
+        store.call, "UpdateTimeToLive", TableName=table.name, TimeToLiveSpecification=setting
+    )
+    _while_growing(run, _leader(store, table), "items_expired", table.count, begin)
     store.check_table(replace(table, count=0))
 
 
@@ -157,7 +178,7 @@ def erasure(run: Run) -> None:
             admin.Erase(request)
             wait_until(is_done, WAITING_S_MAX, "an erasure with its rewrite")
 
-    _ask(store, erase)
+    _with_admin(store, erase)
     table.versions |= dict.fromkeys(erased)
     store.check_table(table)
 
@@ -170,34 +191,36 @@ def verification(run: Run) -> None:
         with run.meter.turn(run.count):
             return list(admin.VerifyBackup(request))
 
-    (found,) = _ask(run.store, verify)
+    (found,) = _with_admin(run.store, verify)
     assert (found.item_count, list(found.problems)) == (run.count, []), found
 
 
 @features.repeated
 def conversion(run: Run) -> None:
-    """Fill a table to just below the size for blob files, and push it over that with a few large items.
-
-    Its size is the product's, and not that of `--items`.
-    """
-    store = run.store
-    table = store.new_table(Items("text", 1000), int(0.8 * BLOBS_FROM_BYTES / 1000))
-    keys = [{"pk": {"S": "ballast"}, "sk": {"N": str(each)}} for each in range(24)]
-    ballast = [{"PutRequest": {"Item": each | {"text": {"S": "x" * 350_000}}}} for each in keys]
-    nodes = [each["node"] for each in _replicas(store, table)]
-    counter, amount = "blob_written_bytes", table.count * 1000 + len(keys) * 350_000
+    """Fill a table to below the size for blob files, and take it beyond that with a few large items."""
+    store, items = run.store, Items("text", run.items.size)
+    table = store.new_table(items, min(run.count, int(0.8 * BLOBS_FROM_BYTES / items.size)))
+    key, size = {"pk": {"S": "ballast"}}, 350_000
+    ballast = [
+        store.request(
+            "PutItem", TableName=table.name, Item=key | typed({"sk": each, "text": "x" * size})["M"]
+        )
+        for each in range(BLOBS_FROM_BYTES // size + 1)
+    ]
+    leader, counter = _leader(store, table), "blob_written_bytes"
+    nodes = [each["node_name"] for each in _replicas(store, table)]
     before = {node: _counter(store, node, counter) for node in nodes}
-    with _until_grown(run, _leader(store, table), counter, 0.95 * amount):
-        for some in in_groups(ballast, 2):
-            store.ask([store.request("BatchWriteItem", RequestItems={table.name: some})])
-    wait_until(
-        lambda: all(
-            _counter(store, each, counter) - before[each] > 0.95 * amount for each in nodes
-        ),
-        WAITING_S_MAX,
-        "the conversion on all nodes",
+    amount = table.count * items.size + 0.9 * BLOBS_FROM_BYTES
+
+    def is_converted(node: str) -> bool:
+        return _counter(store, node, counter) - before[node] >= amount
+
+    # A node measures only what has left its write buffer, and forgets once a minute what was written.
+    _while_growing(
+        run, leader, counter, amount, partial(store.ask, ballast, 1), again_s=2 * BLOB_POLLS_S
     )
-    found = (each for each in store.everything(table) if each["pk"] != keys[0]["pk"])
+    wait_until(lambda: all(map(is_converted, nodes)), WAITING_S_MAX, "all conversions")
+    found = (each for each in store.everything(table) if each["pk"] != key["pk"])
     store.check(table, found, table.numbers())
 
 
@@ -207,31 +230,29 @@ def move(run: Run) -> Iterator[None]:
     The items are ten times as large as in other rows, so that the copy lasts for more than a moment.
     """
     store, local = run.store, run.store.cluster.local
-    _ask(store, lambda admin: admin.SetBalancing(admin_pb2.SetBalancingRequest(is_paused=True)))
+    _ask(store, "SetBalancing", admin_pb2.SetBalancingRequest(is_paused=True))
     table = _large_table(
         run._replace(items=Items("text", 10 * run.items.size), count=run.count // 2)
     )
-    zones = {each["name"]: each["zone"] for each in local.status()["nodes"]}
+    zones = {each["name"]: each["az"] for each in local.processes("storagenode")}
     pair = {name for name in zones if list(zones.values()).count(zones[name]) == 2}
 
     def holders() -> set[str]:
-        return {each["node"] for each in _replicas(store, table)}
+        return {each["node_name"] for each in _replicas(store, table)}
 
     yield
     for _ in range(run.turns):
         (source,), (target,) = pair & holders(), pair - holders()
         amount = 0.95 * table.count * table.items.size
-        with _until_grown(run, target, "snapshot_received_bytes", amount):
-            drain = admin_pb2.DrainNodeRequest(node_name=source)
-            _ask(store, lambda admin, drain=drain: admin.DrainNode(drain))
+        drain = partial(_ask, store, "DrainNode", admin_pb2.DrainNodeRequest(node_name=source))
+        _while_growing(run, target, "snapshot_received_bytes", amount, drain)
         wait_until(
             lambda gone=source: gone not in holders() and is_whole(local, set()),
             WAITING_S_MAX,
             "the end of the move",
             0.2,
         )
-        undrain = admin_pb2.UndrainNodeRequest(node_name=source)
-        _ask(store, lambda admin, undrain=undrain: admin.UndrainNode(undrain))
+        _ask(store, "UndrainNode", admin_pb2.UndrainNodeRequest(node_name=source))
         assert target in holders()
         store.check_table(table)
         yield

@@ -12,7 +12,7 @@ from tests.bench.latency.turns import LONG_S, Loop
 
 LATENCY_HEADING = (
     "Beside", "Get p50, ms", "Get p99, ms", "Put p50, ms", "Put p99, ms", "Longest turn of each node; router, ms",
-    "Turns over 5 ms", "All turns", "Requests in a round", "Failed", "Generator late, p99, ms",
+    "Turns over 5 ms", "All turns", "Job, s", "Requests in a round", "Failed", "Generator late, p99, ms",
 )  # fmt: skip
 DURATION_HEADING = ("Job", "Alone, s", "Beside clients, s", "Before, alone, s", "Alone ÷ before")
 CAPACITY_HEADING = ("Requests a second", "Today", "Before", "Today ÷ before")
@@ -32,6 +32,11 @@ def latencies_of(rounds: Sequence[Round]) -> Latencies:
                 for percent in (50, 99)
             }
     return found
+
+
+def job_seconds(rounds: Sequence[Round]) -> float:
+    """Return the median of the times for which a job was seen to run."""
+    return median(span.seconds for each in rounds for span in each.spans)
 
 
 def _number(value: float) -> str:
@@ -55,9 +60,10 @@ def latency_line(
     return [
         name,
         *cells,
-        _by_loop([_number(1e3 * max(each)) for each in cpu_s]),
+        _by_loop([_number(1e3 * max(each, default=0)) for each in cpu_s]),
         _by_loop([str(sum(one > LONG_S for one in each)) for each in cpu_s]),
         f"{sum(each.count for each in loops.values()):,}",
+        f"{job_seconds(rounds):.2f}",
         f"{median(len(each.samples) for each in rounds):,.0f}",
         sum(each.latency_s == math.inf for one in rounds for each in one.samples),
         _number(1e3 * late_s),

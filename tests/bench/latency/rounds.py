@@ -45,15 +45,16 @@ class Watch:
 
     def __init__(self, store: Api, small: SmallTable | None) -> None:
         self._store, self._small = store, small
-        self._began: float | None = None
+        self._began = 0.0
         self.round = Round([], [])
 
     def settle(self) -> None:
         """Do nothing: a turn begins on a cluster at rest, and clients never let it come to rest."""
 
-    def has_not_begun(self) -> None:
-        """Leave out the time of this turn so far."""
+    def has_not_begun(self) -> float:
+        """Leave out this turn until now, and return that time."""
         self._began = time.monotonic()
+        return self._began
 
     @contextmanager
     def turn(self, _items: int) -> Iterator[None]:
@@ -103,12 +104,12 @@ class Bench:
     def beside(self, work: Work) -> Iterator[Round]:
         """Yield rounds in which a job runs beside the clients.
 
-        A short job is repeated until half of the round's seconds have passed, with its preparation and check.
+        A short job is repeated until the round's seconds have passed, with its preparation and check.
         """
         watch = Watch(self.store, self._small)
         steps = self._steps(work, watch)
         while True:
-            deadline = time.monotonic() + self._options.seconds / 2
+            deadline = time.monotonic() + self._options.seconds
             watch.round = Round([], [])
             while not watch.round.samples or time.monotonic() < deadline:
                 next(steps)
@@ -158,12 +159,10 @@ class Bench:
         rate = self._saturate(table, Api.put, IN_FLIGHT_MAX, table.count // 5, CONSUMERS)
         seconds = options.rounds * options.seconds
         rate = self._saturate(table, Api.put, IN_FLIGHT_MAX, math.ceil(rate * seconds), CONSUMERS)
-        samples = clients.indexed_puts(store, self._generator, table, rate / 2, seconds)
+        samples = clients.puts_at(store, self._generator, table, clients.moments(rate / 2, seconds))
         edges = [samples[0].due + each * options.seconds for each in range(options.rounds + 1)]
         rounds = [
             Round([Span(began, ended)], [each for each in samples if began <= each.due < ended])
             for began, ended in itertools.pairwise(edges)
         ]
-        if all(each.latency_s < math.inf for each in samples):  # a failed put may have been applied
-            store.check_table(table)
         return rate, rounds

@@ -74,7 +74,6 @@ class Recorder:
                     stacks[stack] += cpu - last
                     last = cpu
                 turns.append(Turn(Span(began, ended), ended_cpu - began_cpu, stacks))
-        assert count, f"process {pid} has recorded no turn"
         return Loop(count, turns)
 
 

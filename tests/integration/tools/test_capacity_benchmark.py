@@ -50,6 +50,15 @@ def test_no_request_is_sent_before_it_is_due():
         assert all(each.latency_s >= 0 for each in send(client, [b"a", b"b"], 2, [0, 0.1]))
 
 
+def test_a_stop_leaves_out_only_the_requests_that_are_not_due_yet():
+    near, far = socket.socketpair()
+    with near, far, closing(Echo()) as client:
+        far.send(b"stop")
+        results = send(client, [b"\0", b"a", b"b", b"c"], 1, [0, 0, 0, 3600], stop=near)
+    assert [each.answer for each in results] == [b"\0", b"a", b"b"]
+    assert all(STALL_S <= each.late_s <= each.latency_s for each in results[1:])
+
+
 def test_percentiles_count_all_turns_and_the_failed_requests():
     good, bad = Turn(100, [0.001] * 100, {}), Turn(96, [0.001] * 96 + [math.inf] * 4, {})
     figures = figures_of([good, good, bad], offered=100)

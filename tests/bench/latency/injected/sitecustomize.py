@@ -3,6 +3,7 @@
 Python runs the handler when native code returns, so the CPU time since the last sample belongs to this stack.
 """
 
+import atexit
 import gc
 import os
 import signal
@@ -37,3 +38,5 @@ def garbage_collection(_phase, _figures):
 gc.callbacks.append(garbage_collection)
 signal.signal(signal.SIGALRM, _sample)
 signal.siginterrupt(signal.SIGALRM, False)
+# The last turn never ends, and Python restores the default action, which kills, before it exits.
+atexit.register(signal.signal, signal.SIGALRM, signal.SIG_IGN)
