@@ -5,6 +5,7 @@ All systems have three replicas, TLS, authentication and items of 1 KB. They tak
 1. A system is saturated with each number of requests in flight. The best median rate is its capacity.
 2. With at most that number in flight, it is offered shares of its capacity. Requests arrive at random moments,
    whatever became of earlier ones, and their latency counts from then. Beyond capacity it grows with --seconds.
+   Up to half of the capacity a turn is seven times as long, so that no single pause decides the p99.
 3. It must refuse a stranger, and acknowledge a put with one follower stopped, but not with both.
 
 `.ci/install-tools` installs the peers and matplotlib. What is missing is named and left out.
@@ -38,6 +39,9 @@ PLAIN = {"get": "Strong get", "query": f"Query of {COLLECTION_ITEMS} items", "pu
 WITH_CONSUMERS = {"put": "Put with two indexes, a stream and recovery"}
 FIRST_RATE = 1000
 """The guess that sizes a first turn, which is not counted."""
+STEADY_SHARE_MAX, STEADY_FACTOR = 0.5, 7
+"""Turns up to that share of the capacity are so much longer. By default each then meets the work that a storage
+node does every ten seconds. Higher rates cannot be sustained, since capacity is that of a burst."""
 WARMING_REQUESTS = 6
 """On each new connection. PostgreSQL plans a prepared statement anew for its first five runs."""
 
@@ -83,8 +87,11 @@ class Measurement:
         for _ in range(self._options.rounds):
             # Low rates leave most connections idle, and a router would close them between rounds.
             with self._connected(in_flight) as turn:
-                for rate in sorted(share * capacity for share in self._options.shares):
-                    self._offered[rate].append(turn(self._count(rate), in_flight, rate))
+                self._driver.settle()
+                for share in sorted(self._options.shares):
+                    rate = share * capacity
+                    count = self._count(rate) * (STEADY_FACTOR if share <= STEADY_SHARE_MAX else 1)
+                    self._offered[rate].append(turn(count, in_flight, rate))
             self._driver.system.wait_for_archive()  # else that work would delay the next system
             yield
 
@@ -150,7 +157,7 @@ def _options() -> argparse.Namespace:
     )
     for flag, kind, default, meaning in (
         ("--rounds", int, 3, "turns of each kind"),
-        ("--seconds", float, 1.5, "of a turn; beyond 10, the router closes idle connections"),
+        ("--seconds", float, 1.5, "of a turn"),
         ("--items", int, 10_000, "in the table"),
         ("--in-flight", int, [16, 64, 192], "requests that saturate a system"),
         (

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from tests.bench.capacity.load import Client, send
 from tests.bench.capacity.system import COLLECTION_ITEMS, FILLER_BYTES, Item, System, new_item
+from tests.bench.features.meters import ALL, settle
 from tests.bench.frame import cpu_seconds
 
 CHECKED_WRITES = 16
@@ -55,6 +56,11 @@ class Driver:
         with closing(self.system.connect(64)) as client:
             turn = self.turn(client, "put", self._items, 64)
         assert math.inf not in turn.latencies_s, f"{self.system.name} was not filled"
+
+    def settle(self) -> None:
+        """Return once the work that earlier turns have left, such as compactions, is done."""
+        roles = self.system.roles()
+        settle(lambda: {ALL: sum(_cpu_s(roles).values())})
 
     def _requests(self, operation: str, count: int) -> tuple[list[Item], list[Any]]:
         # Reads repeat. Each put has new contents, since a put that changes nothing is cheaper.
