@@ -5,9 +5,9 @@ segment starts at `SPACE_BYTES` and doubles up to its full size. So it grows fiv
 takes little disk space. A file system marks such space as unwritten, and the first sync of each block also has to
 store that it no longer is. So zeros are written ahead of small batches, which does that for many blocks at once.
 
-After recovery, one thread does all file work in order, and notifies the event loop when a batch is durable. While
-syncs are quick, batches are written on the loop itself, because switching threads twice costs more. That blocks
-the loop, so the thread takes over again once syncs take longer (`QUICK_S`).
+After recovery, one thread does all file work in order, and notifies the event loop when a batch is durable. The
+loop never syncs, because any sync can be the one that takes half a second. But while syncs are quick, it waits for
+the thread, for at most `WAIT_S`: a busy loop keeps the interpreter's lock from the thread after each system call.
 A disk error ends the process at once: it is no longer known which acknowledged writes are on disk, and a later
 successful fsync would prove nothing about the pages of the one that failed.
 
@@ -21,6 +21,7 @@ import os
 import queue
 import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from raft.log_check import check_segment
@@ -38,18 +39,18 @@ SMALL_BATCH_BYTES = 32 << 10
 _ZERO_PAGE = bytes(4096)
 # Idle time after which the last receipt is synced.
 REST_S = 0.25
-# Batches are written on the loop while one of the last `SYNCS_REMEMBERED` syncs was quick, and their moving average
-# stays below `BLOCKING_S_MAX`. The quickest tells what the disk can do. The others include waits for a core and for
-# the interpreter's lock, which are longest in the thread: by their average alone, a busy node would never leave it.
+# The loop waits at most this long for a batch. After that it goes on, and is notified.
+WAIT_S = 0.001
+# It waits only while one of the last `SYNCS_REMEMBERED` syncs was quick, and their average is below `WAIT_S`.
+# The quickest tells what the disk can do. The others include waits for a core and for the interpreter's lock, which
+# are longest while the loop does not wait: by their average alone, a busy node would never begin to.
 QUICK_S = 0.0004
 SYNCS_REMEMBERED = 32
-BLOCKING_S_MAX = 0.0012
 SYNCS_AVERAGED = 8
 # Exit status of a process whose disk failed (EX_IOERR).
 DISK_ERROR_EXIT_STATUS = 74
 
 _Job = tuple[Callable[[], None], Callable[[], None] | None]
-_Batch = tuple[bytes, Callable[[], None], bytes]
 
 
 class FileLogStorage:
@@ -61,7 +62,7 @@ class FileLogStorage:
         segment_bytes: Preallocated per segment, by and by; a batch that reaches past it just makes the file longer.
         fsync: False only to measure what the disk costs; such a log survives a crash of the process, not of
             the machine.
-        call_soon: Runs a function at the end of this turn of the loop; without it nothing is written on the loop.
+        call_soon: Runs a function at the end of this turn of the loop; without it the loop never waits.
         now: Monotonic seconds, to time syncs.
     """
 
@@ -89,17 +90,13 @@ class FileLogStorage:
         # The segment that was read again last, and the batch that must follow it.
         self._checked = 0
         self._expected: int | None = None
-        # Receipts written, and how many of them were synced; whether the thread waits for a job, however long.
-        self._receipts = 0
-        self._settled = 0
-        self._sleeps = False
-        self._syncing = threading.Lock()
+        self._is_settled = True  # whether the last receipt is synced
         self._call_soon = call_soon
         self._now = now
         self._sync_s = 1.0  # what a sync takes, on average
         self._slow_syncs = 0  # since the last quick one
-        self._is_threads = True  # whether the writer thread has, or may have, work on the open file
-        self._here: _Batch | None = None  # to be written on the loop
+        # The write and the callback of a batch that the loop is about to wait for.
+        self._awaited: tuple[Callable[[], None], Callable[[], None]] | None = None
         durable.make_folder(directory)
         self._removing: set[int] = set()
         self._numbers = [int(path.stem) for path in segment_files(directory)]
@@ -116,32 +113,36 @@ class FileLogStorage:
 
         Only one append may be in flight: the next one must wait for the callback.
         """
-        is_quick = self._slow_syncs < SYNCS_REMEMBERED and self._sync_s < BLOCKING_S_MAX
-        if is_quick and self._call_soon is not None and not self._is_threads:
-            # Write after this turn's frames are sent, so that followers can write the same entries in parallel.
-            self._here = (data, on_durable, receipt)
-            self._call_soon(self._write_here)
-            return
+        is_quick = self._slow_syncs < SYNCS_REMEMBERED and self._sync_s < WAIT_S
+        write = partial(self._write, data, receipt)
+        if is_quick and self._call_soon is not None:
+            # After this turn's frames are sent, so that followers can write the same entries in parallel.
+            self._awaited = (write, on_durable)
+            self._call_soon(self._wait_for_thread)
+        else:
+            self._jobs.put((write, on_durable))
 
-        def written() -> None:
-            self._is_threads = False
+    def _wait_for_thread(self) -> None:
+        """Hand the batch over, and report it in this turn if the thread takes no longer than `WAIT_S`."""
+        if self._awaited is None:
+            return  # the log was closed meanwhile
+        (write, on_durable), self._awaited = self._awaited, None
+        writing = threading.Lock()
+        writing.acquire()
+
+        def write_and_tell() -> None:
+            write()
+            writing.release()
+
+        self._jobs.put((write_and_tell, None))
+        if writing.acquire(timeout=WAIT_S):
             on_durable()
-
-        self._jobs.put((lambda: self._write(data, receipt), written))
-
-    def _write_here(self) -> None:
-        if self._here is not None:
-            (data, on_durable, receipt), self._here = self._here, None
-            _do(lambda: self._write(data, receipt))
-            if self._sleeps:
-                self._sleeps = False
-                self._jobs.put((_nothing, None))  # the thread must sync the receipt eventually
-            on_durable()
+        else:
+            self._jobs.put((_nothing, on_durable))  # the thread gets to this after the write
 
     def roll(self, segment: int) -> None:
         """Following appends go to a new segment file."""
         self._numbers.append(segment)
-        self._is_threads = True
         self._jobs.put((lambda: self._open(segment), None))
 
     def segments(self) -> Sequence[int]:
@@ -208,9 +209,9 @@ class FileLogStorage:
 
     def close(self) -> None:
         """Finish the queued writes and end the thread. No callback is called afterwards."""
-        if self._here is not None:
-            (data, _, receipt), self._here = self._here, None
-            _do(lambda: self._write(data, receipt))
+        if self._awaited is not None:
+            self._jobs.put((self._awaited[0], None))
+            self._awaited = None
         self._jobs.put((self._settle, None))
         self._jobs.put(None)
         self._thread.join()
@@ -231,31 +232,15 @@ class FileLogStorage:
                     return  # the loop is closed, so nobody is left to notify
 
     def _next_job(self) -> _Job | None:
-        while True:
-            # Set before the check: a write on the loop from here on wakes this thread.
-            self._sleeps = True
-            written = self._receipts
-            if written == self._settled:
-                job = self._jobs.get()
-                self._sleeps = False
-                return job
-            self._sleeps = False
-            try:
-                return self._jobs.get(timeout=REST_S)
-            except queue.Empty:
-                if written == self._receipts:
-                    return self._settle, None
+        try:
+            return self._jobs.get(timeout=None if self._is_settled else REST_S)
+        except queue.Empty:
+            return self._settle, None
 
     def _settle(self) -> None:
-        written = self._receipts
-        if written != self._settled and self._fsync:
-            self._sync()
-        self._settled = written
-
-    def _sync(self) -> None:
-        """Sync the open segment. The system reports a failure to only one of two syncs, so they take turns."""
-        with self._syncing:
-            _do(lambda: system.sync_data(self._file))
+        if not self._is_settled and self._fsync:
+            system.sync_data(self._file)
+        self._is_settled = True
 
     def _write(self, data: bytes, receipt: bytes) -> None:
         end = self._offset + len(data) + len(receipt)
@@ -266,14 +251,14 @@ class FileLogStorage:
         self._put(data)
         if self._fsync:
             began = self._now()
-            self._sync()
+            system.sync_data(self._file)
             took_s = self._now() - began
             self._sync_s += (took_s - self._sync_s) / SYNCS_AVERAGED
             self._slow_syncs = 0 if took_s < QUICK_S else self._slow_syncs + 1
         self._durable = (self._segment, self._offset)
         # In one write, and in the page cache before anybody may rely on the data.
         self._put(receipt)
-        self._receipts += 1
+        self._is_settled = False
 
     def _take_space(self, wanted: int) -> None:
         space = min(max(2 * self._space, SPACE_BYTES, wanted), self._segment_bytes)
@@ -298,7 +283,7 @@ class FileLogStorage:
         if self._file >= 0:
             # (The receipt of its last batch: the next batch, in this one, will say the same.)
             os.close(self._file)
-            self._settled = self._receipts
+            self._is_settled = True
         self._file = os.open(self._path(segment), os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644)
         self._offset = 0
         self._segment = segment
@@ -342,7 +327,7 @@ def refuse_newer_segments(directory: Path) -> None:
 
 
 def _nothing() -> None:
-    """Do nothing; queued to wake the writer thread."""
+    """Do nothing; the work of a job that only notifies the loop."""
 
 
 def _do(work: Callable[[], None]) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import queue
 import resource
 import threading
 from itertools import count
@@ -71,7 +72,7 @@ def test_no_batch_is_synced_beside_a_receipt_whose_sync_fails(tmp_path, monkeypa
     storage.roll(1)
     storage.append(b"one", lambda: None, b"!")
     assert settling.wait(10)
-    storage._write(b"two", b"!")  # as on the loop
+    storage.append(b"two", lambda: None, b"!")
     storage.close()
     assert events[:3] == ["synced", "ended", "synced"]
 
@@ -181,108 +182,100 @@ def test_appends_rolls_reads_and_removes(tmp_path):
     asyncio.run(scenario())
 
 
+class TimedDisk:
+    """A log whose syncs take the time that they are told to, on a loop that is run by hand."""
+
+    def __init__(self, directory, monkeypatch):
+        monkeypatch.setattr(files, "REST_S", 60)
+        monkeypatch.setattr(system, "sync_data", self._sync)
+        self.soon, self.from_thread = [], queue.SimpleQueue()
+        self.may_sync = threading.Event()
+        self.may_sync.set()
+        self._now = self._sync_s = 0.0
+        self.storage = FileLogStorage(
+            directory,
+            self.from_thread.put,
+            SEGMENT_BYTES,
+            call_soon=self.soon.append,
+            now=lambda: self._now,
+        )
+        self.storage.roll(1)
+
+    def _sync(self, _):
+        assert threading.current_thread().name == "raft-log"
+        assert self.may_sync.wait(60)
+        self._now += self._sync_s
+
+    def append(self, sync_s):
+        """Write a batch, and return whether the loop has waited for it."""
+        self._sync_s, durable = sync_s, []
+        self.storage.append(b"x", lambda: durable.append(True), b"!")
+        if has_waited := bool(self.soon):
+            self.soon.pop()()
+        if not durable:
+            self.from_thread.get(timeout=60)()
+        assert durable == [True]
+        return has_waited
+
+
 @pytest.mark.parametrize(
-    ("slow_syncs", "slow_s", "is_on_loop"),
+    ("slow_syncs", "slow_s", "waits"),
     [
-        (files.SYNCS_REMEMBERED - 1, 0.9 * files.BLOCKING_S_MAX, True),
-        (files.SYNCS_REMEMBERED - 1, 1.1 * files.BLOCKING_S_MAX, False),
+        (files.SYNCS_REMEMBERED - 1, 0.9 * files.WAIT_S, True),
+        (files.SYNCS_REMEMBERED - 1, 1.1 * files.WAIT_S, False),
         (files.SYNCS_REMEMBERED, 1.1 * files.QUICK_S, False),
         (files.SYNCS_REMEMBERED, 0.9 * files.QUICK_S, True),
     ],
 )
-def test_a_quick_disk_stays_on_the_loop_while_syncs_wait_a_little_for_a_core(
-    tmp_path, monkeypatch, slow_syncs, slow_s, is_on_loop
+def test_the_loop_waits_for_a_quick_disk_even_if_syncs_wait_a_little_for_a_core(
+    tmp_path, monkeypatch, slow_syncs, slow_s, waits
 ):
-    monkeypatch.setattr(files, "REST_S", 60)
-    durations, where = [0.0001] * 100 + [slow_s] * slow_syncs + [0], []
-    monkeypatch.setattr(files.system, "sync_data", lambda _: where.append(threading.get_ident()))
-
-    async def scenario():
-        loop = asyncio.get_running_loop()
-        storage = FileLogStorage(
-            tmp_path,
-            loop.call_soon_threadsafe,
-            SEGMENT_BYTES,
-            call_soon=loop.call_soon,
-            now=lambda: sum(durations[: len(where)]),
-        )
-        storage.roll(1)
-        for _ in durations:
-            await append(storage, b"x", b"!")
-        storage.close()
-
-    asyncio.run(scenario())
-    assert (where[len(durations) - 1] == threading.get_ident()) is is_on_loop
+    disk = TimedDisk(tmp_path, monkeypatch)
+    waited = [disk.append(each) for each in [0.0001] * 100 + [slow_s] * slow_syncs + [0]]
+    disk.storage.close()
+    assert (waited[0], waited[99], waited[-1]) == (False, True, waits)
 
 
-def test_batches_are_written_on_the_loop_while_syncs_are_quick(tmp_path, monkeypatch):
-    monkeypatch.setattr(files, "REST_S", 0.01)
-    clock = [0.0]
-    sync_s = 0.0001
-    where, synced_where, order = [], [], []
-    fdatasync = os.fdatasync
+@pytest.fixture
+def quick_disk(tmp_path, monkeypatch):
+    disk = TimedDisk(tmp_path, monkeypatch)
+    for _ in range(100):
+        disk.append(0.0001)
+    yield disk
+    disk.may_sync.set()
+    disk.storage.close()
 
-    def sync(file):
-        fdatasync(file)
-        synced_where.append(threading.current_thread() is threading.main_thread())
 
-    def now():
-        """Only the syncs of batches are timed. The thread may sync a receipt in any pause between them."""
-        clock[0] += sync_s
-        where.append(threading.current_thread() is threading.main_thread())
-        return clock[0]
+def test_a_batch_that_the_loop_has_waited_for_is_reported_in_that_turn(quick_disk, monkeypatch):
+    monkeypatch.setattr(files, "WAIT_S", 60)
+    reported = []
+    quick_disk.storage.append(
+        b"y", lambda: reported.append(quick_disk.storage.read(1).rstrip(b"\0")), b"?"
+    )
+    assert not reported  # the turn's frames leave first
+    quick_disk.soon.pop()()
+    assert reported == [b"x!" * 100 + b"y?"]
+    quick_disk.storage.close()
+    assert quick_disk.from_thread.empty()
 
-    monkeypatch.setattr(os, "fdatasync", sync)
 
-    async def scenario():
-        nonlocal sync_s
-        loop = asyncio.get_running_loop()
-        storage = FileLogStorage(
-            tmp_path / "log",
-            loop.call_soon_threadsafe,
-            SEGMENT_BYTES,
-            call_soon=loop.call_soon,
-            now=now,
-        )
-        storage.roll(1)
-        for _ in range(100):
-            await append(storage, b"x", b"!")
-        assert not where[0]
-        assert where[-1]
-        # What the turn sends leaves before.
-        done = asyncio.Event()
-        storage.append(b"y", lambda: (order.append("durable"), done.set()), b"!")
-        order.append("frames")
-        await done.wait()
-        assert order == ["frames", "durable"]
-        # The last receipt is synced at rest, by the thread.
-        await until(lambda: not synced_where[-1])
-        # A new segment is the thread's to make, and so is the first batch in it.
-        storage.roll(2)
-        await append(storage, b"z", b"!")
-        assert not where[-1]
-        await append(storage, b"z", b"!")
-        assert where[-1]
-        sync_s = 0.01
-        await append(storage, b"z", b"!")
-        assert where[-1]
-        await append(storage, b"z", b"!")
-        assert not where[-1]
-        sync_s = 0.0001
-        for _ in range(100):
-            await append(storage, b"z", b"!")
-        assert where[-1]
-        # What was handed over when it is closed is written.
-        storage.append(b"last", lambda: order.append("never"), b"?")
-        storage.close()
-        await asyncio.sleep(0.01)
+def test_the_loop_goes_on_during_the_first_slow_sync_of_a_quick_disk(quick_disk):
+    reported = []
+    quick_disk.may_sync.clear()
+    quick_disk.storage.append(b"y", lambda: reported.append(True), b"?")
+    quick_disk.soon.pop()()
+    assert not reported
+    assert quick_disk.from_thread.empty()
+    quick_disk.may_sync.set()
+    quick_disk.from_thread.get(timeout=60)()
+    assert reported == [True]
 
-    asyncio.run(scenario())
-    assert "never" not in order
-    again = FileLogStorage(tmp_path / "log", lambda call: None, SEGMENT_BYTES)
-    assert again.read(1).rstrip(b"\0") == b"x!" * 100 + b"y!"
-    assert again.read(2).rstrip(b"\0") == b"z!" * 104 + b"last?"
-    again.close()
+
+def test_a_batch_is_written_but_not_reported_if_the_log_closes_before_the_loop_waits(quick_disk):
+    quick_disk.storage.append(b"y", lambda: pytest.fail("reported"), b"?")
+    quick_disk.storage.close()
+    quick_disk.soon.pop()()
+    assert quick_disk.storage.read(1).rstrip(b"\0") == b"x!" * 100 + b"y?"
 
 
 # Creates groups, each durable before its number is printed, until the file size limit (a full disk) ends it.
