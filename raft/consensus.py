@@ -1,6 +1,7 @@
 """The time of the current turn, and the interface of the consensus core that the guard relies on."""
 
 import random
+from math import inf
 from typing import Any, Protocol
 
 
@@ -8,15 +9,17 @@ class Moment:
     """The instant of the current turn, read once by the host and seen by everything below it.
 
     Attributes:
+        disk_hangs_at: From when the sync in flight counts as hung; infinite while there is none.
         elections: How often a replica of this host has stood for election because its leader fell silent.
         passed_over: The ids of the nodes that get a leadership only by name, or if no other can take it.
     """
 
-    __slots__ = ("elections", "now", "passed_over", "random")
+    __slots__ = ("disk_hangs_at", "elections", "now", "passed_over", "random")
 
     def __init__(self, chance: random.Random) -> None:
         self.now = 0.0
         self.random = chance
+        self.disk_hangs_at = inf
         self.elections = 0
         self.passed_over: set[str] = set()
 

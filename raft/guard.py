@@ -19,8 +19,10 @@ The numbers up to 11 are those of docs/sources/raft-on-pysyncobj.md, section 3:
 11. Only the leader of exactly this term may request one.
 12. A follower whose later ack claims less than an earlier one has lost those entries: it no longer counts for
     them, and they are sent again.
+13. Leases go on during a sync. A follower grants them to the leader that it already follows, with an ack that
+    claims no entry, once their term is durable. A leader takes only the echoed time and sequence from acks.
 
-The guard is pure in (state, message, time of the turn): no socket, no clock. Messages to send gather in `appends`
+The guard is pure in (state, message, time of the turn): no socket, no clock. Messages to send gather in `early`
 and `others`; `take_sendable` decides when they may leave. Any exception ends the replica.
 """
 
@@ -93,7 +95,7 @@ class Guard(Leading):
         self.leader_commit_index = 0
         self.lease_off_term = -1
         self.sequence = 0
-        self.appends = []
+        self.early = []
         self.needs_push = False
         self.wants_notice = False
         self.dropped = 0
@@ -147,7 +149,7 @@ class Guard(Leading):
         if sequence:
             journal = self.journal
             is_full = journal.log_bytes > JOURNAL_BYTES_MAX
-            self.others.append(
+            (self.early if kind == ACK_RECEIVED else self.others).append(
                 Ack(
                     self.group,
                     self.replica_id,
@@ -163,24 +165,26 @@ class Guard(Leading):
             )
 
     def take_sendable(self) -> list[Message]:
-        """Dequeue the messages that may be sent now: all if the log is durable, else at most a leader's appends."""
-        journal = self.journal
+        """Dequeue the messages that may be sent now: all if the log is durable, else at most the `early` ones.
+
+        A replica whose disk hangs falls silent, so that the others do without it.
+        """
+        journal, moment = self.journal, self.moment
         sendable: list[Message] = []
         if journal.is_durable:
-            sendable = [*self.appends, *self.others]
-            self.appends, self.others = [], []
-        elif (
-            self.appends
-            and self.settings.send_before_sync
-            and journal.is_term_durable
-            and journal.is_configuration_durable
-        ):
-            sendable, self.appends = [*self.appends], []
+            sendable = [*self.early, *self.others]
+            self.early, self.others = [], []
+        elif self.early and moment.now < moment.disk_hangs_at and journal.is_term_durable:
+            if self.settings.send_before_sync and journal.is_configuration_durable:
+                sendable, self.early = [*self.early], []
+            else:
+                sendable = [m for m in self.early if not _speaks_of_log(m)]
+                self.early = [m for m in self.early if _speaks_of_log(m)]
         return sendable
 
     def drop_outbox(self) -> None:
         """Discard the queued messages. Any message may be lost, and acks of removed entries must be."""
-        self.appends.clear()
+        self.early.clear()
         self.others.clear()
 
     # receiving
@@ -224,6 +228,23 @@ class Guard(Leading):
         )
         self._answering = (m.sequence, m.sent_at, follower_lease_ms)
         return True
+
+    def grant_lease(self, m: Append) -> bool:
+        """Answer an append with nothing but a follower lease (rule 13). False if it is not from our leader.
+
+        This touches neither core nor log. The lease binds from now on, so also against vote requests that came
+        earlier and still wait for the sync. A restart forgets it, like any other, and the quiet time covers that:
+        the ack leaves only when the term is durable, and with it the replica, which is then not created anew.
+        """
+        if not self.follows(m):
+            return False
+        self._handle_leader(m, m.follower_lease_ms, m.election_timeout_ms / 1000)
+        self.acknowledge(m.source, 0, ACK_RECEIVED)
+        return True
+
+    def follows(self, m: Append) -> bool:
+        """Whether the sender is the known leader of our term, so that we have voted in no later one."""
+        return m.term == self.core.term and m.source == self.core.leader
 
     def _on_append(self, m: Append) -> None:
         source = m.source
@@ -384,6 +405,11 @@ class Guard(Leading):
         self.drop_outbox()
         if leader is not None and leader != self.replica_id:
             self.acknowledge(int(leader), index + 1, ACK_SUCCESS)
+
+
+def _speaks_of_log(message: Append | Ack) -> bool:
+    """Whether an early message has entries or a commit index for its receiver, and not just a lease."""
+    return type(message) is Append and message.previous_index > 0
 
 
 def _ignore_notice(source: int, index: LogIndex, term: Term) -> None:

@@ -297,7 +297,6 @@ class GroupJournal(list[Entry]):
         """Rewrite the whole group, so that none of its earlier records is needed."""
         self._log.record_base(self)
         self._touch()
-        self.term_batch = self.last_batch
 
     def keep_from(self, index: int, slack_entries: int, slack_bytes: int, peers: int) -> int:
         """Where the log may begin once the engine is durable up to `index`.

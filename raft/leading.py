@@ -1,8 +1,8 @@
 """What a leader sends and what it makes of the answers: appends, acks, commit notices and leases.
 
-This module has rules 2, 7, 8 and 12 of `guard.py`. Appends are built from the journal or the held log. The core
-keeps each follower's next and match index, and decides what is committed. The rest of what a leader knows of a
-follower is its `Progress`, and its `State` says what it may be sent.
+This module has rules 2, 7, 8, 12 and a part of 13 of `guard.py`. Appends are built from the journal or the held
+log. The core keeps each follower's next and match index, and decides what is committed. The rest of what a leader
+knows of a follower is its `Progress`, and its `State` says what it may be sent.
 """
 
 from collections.abc import Callable
@@ -22,9 +22,10 @@ class Leading(Voting):
     """The part of a guard that leads.
 
     Attributes:
-        appends: The queued appends, which may leave before the leader's own sync has ended.
         compaction: The old end of the log.
         dropped: How many messages were dropped as nonsense.
+        early: The queued messages that claim nothing about our disk, and may leave before its sync has ended:
+            appends, and acks of the kind `ACK_RECEIVED`.
         is_bulk_blocked: Whether these entries for this follower must wait for its link.
         is_paced: Whether followers that no majority needs may get their entries in batches (`pacing.py`).
         lease_off_term: A transfer was begun in this term, so there are no lease reads for the rest of it.
@@ -34,9 +35,9 @@ class Leading(Voting):
     """
 
     __slots__ = (
-        "appends",
         "compaction",
         "dropped",
+        "early",
         "is_bulk_blocked",
         "is_paced",
         "lease_off_term",
@@ -45,9 +46,9 @@ class Leading(Voting):
         "wants_notice",
     )
 
-    appends: list[Append]
     compaction: Compaction
     dropped: int
+    early: list[Append | Ack]
     is_bulk_blocked: Callable[[int, list[Entry]], bool]
     is_paced: bool
     lease_off_term: int
@@ -182,7 +183,7 @@ class Leading(Voting):
             progress = self.leadership.progress[target]
             if told > progress.told_commit:
                 progress.told_commit = told
-        self.appends.append(
+        self.early.append(
             Append(
                 self.group,
                 self.replica_id,
@@ -253,19 +254,10 @@ class Leading(Voting):
         if m.term > core.term:
             self._adopt_term(source, m.term)
             return
-        match_index = core.match_index
-        if not core.is_leader or not self.is_current(m) or source not in match_index:
+        if not self.take_lease(m):
             return
-        if m.sequence > self.sequence:
-            self.dropped += 1  # answers nothing that we ever sent
-            return
-        leadership = self.leadership
+        match_index, leadership = core.match_index, self.leadership
         progress, pacing, now = leadership.progress[source], leadership.pacing, self.moment.now
-        progress.record_ack(m.sequence, m.sent_at, m.follower_lease_ms, now)
-        if leadership.answered_sent_at < m.sent_at <= now:
-            # The first answer only: one slow follower cannot call an election.
-            leadership.answered_sent_at = m.sent_at
-            self.timing.note_delay(now - m.sent_at)
         kind = m.kind
         next_index = m.next_index
         match, end = match_index[source], self.journal.last_index
@@ -306,6 +298,25 @@ class Leading(Voting):
         if (catch_up := progress.catch_up) is not None:
             catch_up.note_ack(match_index[source], m.applied_index)
             self._read_ahead(source, catch_up)
+
+    def take_lease(self, m: Ack) -> bool:
+        """Record what an ack echoes, on which the lease and ReadIndex rest. False if the ack does not count.
+
+        This touches neither core nor log, and may be repeated. So it can be done during a sync (rule 13).
+        """
+        core = self.core
+        if not core.is_leader or not self.is_current(m) or m.source not in core.match_index:
+            return False
+        if m.sequence > self.sequence:
+            self.dropped += 1  # answers nothing that we ever sent
+            return False
+        leadership, now = self.leadership, self.moment.now
+        leadership.progress[m.source].record_ack(m.sequence, m.sent_at, m.follower_lease_ms, now)
+        if leadership.answered_sent_at < m.sent_at <= now:
+            # The first answer only: one slow follower cannot call an election.
+            leadership.answered_sent_at = m.sent_at
+            self.timing.note_delay(now - m.sent_at)
+        return True
 
     def is_current(self, ack: Ack) -> bool:
         """Whether an ack answers something of this very term (rule 2)."""
@@ -405,7 +416,7 @@ class Leading(Voting):
         if known <= progress.told_commit or match < journal.first_index or peer not in self.up:
             return
         progress.told_commit = known
-        self.appends.append(
+        self.early.append(
             Append(
                 self.group,
                 self.replica_id,

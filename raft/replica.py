@@ -593,6 +593,24 @@ class Replica:
     def finish(self) -> None:
         """Send what the turn asks for (into the guard's queues) and answer reads."""
         guard, core = self.guard, self._core
+        if self._new_reads or guard.leadership.reads:
+            self.serve_reads()
+        if guard.needs_push:
+            guard.needs_push = False
+            if core.is_leader:
+                self._push()
+        if self._wants_transfer:
+            self._try_transfer()
+        if guard.leadership.is_commit_asked:
+            guard.answer_commit_requests()
+        if guard.wants_notice:
+            guard.wants_notice = False
+            if core.is_leader and guard.has_untold_commit:
+                self._host.notices.add(self, guard.moment.now)
+
+    def serve_reads(self) -> None:
+        """Begin a ReadIndex round for the new reads, and answer the confirmed ones. This needs no disk."""
+        guard = self.guard
         if self._new_reads:
             reads, self._new_reads = self._new_reads, []
             if guard.is_readable:
@@ -600,21 +618,8 @@ class Replica:
             else:
                 for callback in reads:
                     callback(False)
-        if guard.needs_push:
-            guard.needs_push = False
-            if core.is_leader:
-                self._push()
-        if self._wants_transfer:
-            self._try_transfer()
-        if guard.leadership.reads:
-            for callback in guard.ready_reads():
-                callback(True)
-        if guard.leadership.is_commit_asked:
-            guard.answer_commit_requests()
-        if guard.wants_notice:
-            guard.wants_notice = False
-            if core.is_leader and guard.has_untold_commit:
-                self._host.notices.add(self, guard.moment.now)
+        for callback in guard.ready_reads():
+            callback(True)
 
     def _push(self) -> None:
         """Send new entries, and time the notice that carries whatever a follower was not sent."""

@@ -5,9 +5,11 @@
 
 What was proven in the simulator, and must stay so:
 
-- Nothing that implies durability leaves before the fsync of the turn that made it. (A leader's appends of a
-  term that is already durable may: they claim nothing about the leader's disk; `Settings.send_before_sync`.)
-- A group with an fsync in flight takes no input: messages queue up, proposals are refused until it is over.
+- Nothing that implies durability leaves before the fsync of the turn that made it. (In a term that is already
+  durable, appends and acks that grant only a lease may: they claim nothing about their sender's disk.)
+- The core and the log of a group with an fsync in flight take no input: messages queue up, and proposals are
+  refused until it is over. Only leases and ReadIndex go on (rule 13 of `guard.py`), so that reads wait for no disk.
+  They miss no commit, because only the leader's tick commits: an entry that just the followers have is not one.
 - A core ticks (elects, commits, applies) only while all its records are durable: that is what makes it true
   that a leader may count itself.
 - At most one batch is in flight; the records of other groups form the next one meanwhile.
@@ -41,7 +43,7 @@ from raft.pysyncobj_group import WORLD, check_source, core_settings, set_timing
 from raft.replica import INBOX_MAX, Replica
 from raft.timers import ReplicaTimers
 from raft.timing import STALL_S, RaftTiming
-from raft.wire import BadBatch, Entry, Message, decode_batch, encode_batch
+from raft.wire import Ack, Append, BadBatch, Entry, Message, decode_batch, encode_batch
 
 log = logging.getLogger(__name__)
 
@@ -50,6 +52,8 @@ TIMER_BUCKET_S = 0.05
 BULK_BYTES_PER_TURN = 8 << 20
 # Time of one turn after which further leaders make their proposals in a later one, so that heartbeats stay on time.
 PROPOSING_S = 0.01
+# Once a sync has lasted this long, an append whose ack waits for it is also answered at once, with just a lease.
+SLOW_SYNC_S = 0.02
 
 
 class Turns:
@@ -203,6 +207,7 @@ class Turns:
         # Read the time after the batch arrived: a follower lease must not start before its request.
         self.enter()
         replicas = self._replicas
+        is_slow = self.log.in_flight and self.moment.now >= self._write_began + SLOW_SYNC_S
         for message in messages:
             replica = replicas.get(message.group)
             generation = message.term >> GENERATION_SHIFT
@@ -211,15 +216,39 @@ class Turns:
                 continue
             if replica.replica_id != message.target or replica.is_failed:
                 continue
-            if replica.is_in_flight:
-                if len(replica.inbox) < INBOX_MAX:
-                    replica.inbox.append((node, message))
-                continue
-            self._step(replica, node, message)
+            if replica.is_in_flight or (is_slow and not replica.journal.is_durable):
+                self._receive_during_sync(replica, node, message, is_slow=is_slow)
+            else:
+                self._step(replica, node, message)
         if self._active:
             self._schedule_turn()
         else:
             self._send()
+
+    def _receive_during_sync(
+        self, replica: Replica, node: NodeId, message: Message, *, is_slow: bool
+    ) -> None:
+        """Handle a message for a replica that waits for this sync or the next. Only leases do not wait."""
+        guard = replica.guard
+        try:
+            if replica.routes.get(message.source) != node:
+                pass  # `Replica.receive` decides about strangers
+            elif type(message) is Ack:
+                if guard.take_lease(message) and guard.leadership.reads:
+                    self._active[replica] = None
+            elif type(message) is Append:
+                is_bare = not message.previous_index
+                if (is_bare or is_slow) and self._is_disk_alive() and guard.grant_lease(message):
+                    replica.route(self._enqueue)
+                    if is_bare:
+                        return
+        except Exception as error:  # noqa: BLE001 - the root of a replica: it alone ends
+            self._fail(replica, error)
+            return
+        if not replica.is_in_flight:
+            self._step(replica, node, message)
+        elif len(replica.inbox) < INBOX_MAX:
+            replica.inbox.append((node, message))
 
     def _step(self, replica: Replica, node: NodeId, message: Message) -> None:
         try:
@@ -298,6 +327,8 @@ class Turns:
                 active.update(self._active)
                 self._active = {}
             self._each(active, Replica.finish)
+            if self._put_off:
+                self._serve_reads_during_sync(active)
             if self._woken:
                 self._send_missed_heartbeats()
             self._write(active)
@@ -306,6 +337,15 @@ class Turns:
         if self._active:
             self._schedule_turn()
 
+    def _serve_reads_during_sync(self, active: dict[Replica, None]) -> None:
+        """Let ReadIndex go on in the groups whose fsync is in flight, unless it hangs."""
+        for replica in active:
+            if replica.is_in_flight and not replica.is_failed and self._is_disk_alive():
+                try:
+                    replica.serve_reads()
+                except Exception as error:  # noqa: BLE001 - the root of a replica: it alone ends
+                    self._fail(replica, error)
+
     def _send_missed_heartbeats(self) -> None:
         """Queue the heartbeats of leaders that their timers have woken, but that could not tick in this turn.
 
@@ -313,7 +353,7 @@ class Turns:
         many turns of the loop that the followers would stand for election.
         """
         woken, self._woken = self._woken, []
-        if self.log.in_flight and not self._is_disk_alive():
+        if not self._is_disk_alive():
             return
         for replica in woken:
             is_waiting = not (replica.is_failed or replica.journal.is_durable)
@@ -390,7 +430,7 @@ class Turns:
         for replica in active:
             if not replica.is_failed:
                 guard = replica.guard
-                if guard.appends or guard.others:
+                if guard.early or guard.others:
                     replica.route(self._enqueue)
                 self._timers.file(replica)
                 if guard.needs_tick and replica.journal.is_durable:
@@ -399,6 +439,7 @@ class Turns:
         node_log = self.log
         if node_log.wants_sync and not node_log.in_flight:
             self._write_began = self.moment.now
+            self.moment.disk_hangs_at = self.moment.now + self.settings.election_min_s
             for journal in node_log.sync():
                 writer = self._replicas.get(journal.group)
                 if writer is not None and writer.journal is journal:
@@ -422,6 +463,7 @@ class Turns:
         if self._is_stopped:
             return
         self.enter()
+        self.moment.disk_hangs_at = inf
         for journal in journals:
             replica = self._replicas.get(journal.group)
             if replica is None or replica.journal is not journal:
@@ -489,8 +531,8 @@ class Turns:
         timers.arm()
 
     def _is_disk_alive(self) -> bool:
-        """Whether the fsync in flight is merely slow. A leader whose disk hangs stops its heartbeats."""
-        return self.moment.now - self._write_began < self.settings.election_min_s
+        """Whether an fsync in flight is at most slow. Replicas that wait for one that hangs keep no leases up."""
+        return self.moment.now < self.moment.disk_hangs_at
 
     def _wait_for_rest(self, replica: Replica) -> None:
         """Restart a follower's election timeout from the last partial message that its leader's node has sent."""

@@ -51,6 +51,7 @@ class Options:
     settle_s: float = 5.0
     slow_disk: float = 0.05  # share of fsyncs that take up to slow_disk_s
     slow_disk_s: float = 0.3
+    stalls: float = 0.0  # one disk, or all at once, complete no sync for a while
     disk_faults: float = 0.0  # a disk is full or fails for a while: whoever writes or reads it ends
     failed_syncs: float = 0.0  # a sync fails on one node or all; its bytes are read, and lost later
     jams: float = 0.0  # engines that take nothing for a while

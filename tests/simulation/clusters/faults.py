@@ -10,8 +10,8 @@
     groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
     clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`) or a year off (`clocks.py`)
     disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`); slow for good,
-                 or hanging (`_degrade_disk`, `_hang_disk`); back in time (`_roll_back`);
-                 below their reserve (`_use_up_space`)
+                 or hanging (`_degrade_disk`, `_hang_disk`); all stalled at once (`_stall_disks`);
+                 back in time (`_roll_back`); below their reserve (`_use_up_space`)
 
 How much may be lost at once: the system's guarantees need a majority of each partition's copies. So a disk is
 wiped or damaged only while all others are whole: running, undamaged, every copy on them sound and in service, and
@@ -53,6 +53,7 @@ class Fate:
             (0.4, self._slow_disk),
             (0.2, self._degrade_disk),
             (0.15, self._hang_disk),
+            (0.2, self._stall_disks),
             (0.4, self._jump),
             (0.3, lambda: clocks.put_a_year_off(self._cluster)),
             (0.3, self._stop),
@@ -329,6 +330,14 @@ class Fate:
         node.hung_until = max(node.hung_until, self._world.now + duration)
         self._world.log("HUNG DISK", node.name, round(duration, 2))
         self._world.stats["hung disks"] += 1
+
+    def _stall_disks(self) -> None:
+        """All disks complete nothing for a moment, as on an array that they share."""
+        until = self._world.now + self._world.rng.random()
+        for node in self._cluster.nodes:
+            node.hung_until = max(node.hung_until, until)
+        self._world.log("STALLED DISKS", round(until, 2))
+        self._world.stats["stalls of all disks"] += 1
 
     def _jump(self) -> None:
         """The wall clock is set: by a little as by NTP, or by a lot as by hand."""

@@ -1,7 +1,10 @@
 """Replacements that switch a rule of `rules.py` off, where that needs more than a constant."""
 
+from math import inf
+
 import msgspec
 
+from raft.consensus import Moment
 from raft.elections import NEVER, Elections
 from raft.group import Configuration, ReplicaId
 from raft.guard import Guard
@@ -14,8 +17,8 @@ from raft.routes import Routes
 from raft.timing import RaftTiming
 from raft.turns import Turns
 from raft.voting import Voting
-from raft.wire import BadBatch, Message, decode_batch
-from tests.simulation.patching import Patch, no, nothing
+from raft.wire import ACK_RECEIVED, ACK_SUCCESS, Ack, Append, BadBatch, Message, decode_batch
+from tests.simulation.patching import Patch, no, nothing, rewritten
 
 
 def untyped(payload: bytes) -> list[Message]:
@@ -112,6 +115,38 @@ def only_eagerly(core: Core, at: float = NEVER) -> None:
         core._SyncObj__raftElectionDeadline = at
 
 
+def grant_to_any_term(follower: Guard, m: Append) -> bool:
+    ack = Ack(m.group, m.target, m.source, m.term, m.sequence, m.sent_at, 0, ACK_RECEIVED)
+    follower.early.append(ack)
+    return True
+
+
+def grant_with_success(follower: Guard, m: Append) -> bool:
+    end = follower.journal.last_index + 1
+    ack = Ack(m.group, m.target, m.source, m.term, m.sequence, m.sent_at, end, ACK_SUCCESS)
+    follower.early.append(ack)
+    return True
+
+
+LEASE_WHILE_SYNCING = rewritten(
+    Replica,
+    "lease_is_valid",
+    "now < leadership.lease_until",
+    "(self.is_in_flight or now < leadership.lease_until)",
+)
+LEASE_BY_SENDING = rewritten(
+    Replica,
+    "show_life",
+    "self._core.beat()",
+    "self._core.beat(); self.guard.leadership.lease_until = self._host.now() + 5.0",
+)
+ACK_WITHOUT_LEASE = rewritten(
+    Guard,
+    "grant_lease",
+    "self._handle_leader(m, m.follower_lease_ms, m.election_timeout_ms / 1000)",
+    "self._answering = (m.sequence, m.sent_at, m.follower_lease_ms)",
+)
+NEVER_HUNG: Patch = (Moment, "disk_hangs_at", property(lambda _: inf, nothing))
 NEVER_IN_FLIGHT = property(no, nothing)
 HANDLE_LEADER = Elections.handle_leader
 # The election timeout would hide a broken follower lease.

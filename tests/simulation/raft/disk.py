@@ -64,6 +64,7 @@ class SimDisk:
 
     Attributes:
         failing_syncs: How many of the next syncs fail, and leave their bytes `Unwritten`.
+        stalled_until: No sync that begins before this time ends before it.
     """
 
     def __init__(self, node: "SimNode") -> None:
@@ -78,6 +79,7 @@ class SimDisk:
         self._last_batch = (0, 0)  # where the last durable one begins; a torn one may follow
         self.removals: list[int] = []
         self.failing_syncs = 0
+        self.stalled_until = 0.0
         self._unwritten: defaultdict[int, Unwritten] = defaultdict(Unwritten)
 
     def append(self, data: bytes, on_durable: Callable[[], None], receipt: bytes) -> None:
@@ -90,6 +92,9 @@ class SimDisk:
             delay = world.options.latency * (0.0005 + 0.02 * world.rng.random())
             if world.rng.random() < world.options.slow_disk:
                 delay = world.slow_disk_s * world.rng.random()
+        if world.now < self.stalled_until:
+            took_effect("raft: a sync waited for a stalled disk")
+            delay += self.stalled_until - world.now
         world.after(delay, self._synced, node.life, on_durable, receipt)
 
     def _synced(self, life: int, on_durable: Callable[[], None], receipt: bytes) -> None:

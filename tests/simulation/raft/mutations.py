@@ -28,6 +28,7 @@ from raft.voting import Voting
 from raft.wire import Ack
 from tests.simulation.options import Options, Violation
 from tests.simulation.patching import Patch, mutated, no, nothing, yes
+from tests.simulation.raft import broken
 from tests.simulation.raft.observed import ObservedJournal
 from tests.simulation.raft.run import CONFIGURATIONS, IMPATIENT
 from tests.simulation.raft.workloads import simulate
@@ -44,7 +45,7 @@ class Mutation:
 
 def _route_everything(replica: Replica, send: Callable[..., None]) -> None:
     guard = replica.guard
-    for message in (*guard.appends, *guard.others):
+    for message in (*guard.early, *guard.others):
         node = replica.routes.get(message.target)
         if node is not None:
             send(node, message)
@@ -199,6 +200,12 @@ BUGS: dict[str, Bug] = {
     ),
     "a lease without a bound on clock drift": Bug(
         ((Leading, "renew_lease", _lease_without_margin),), "drift", "fifo"
+    ),
+    "a lease that a syncing leader renews without acks": Bug(
+        (broken.LEASE_BY_SENDING,), "stalls", "fifo"
+    ),
+    "a lease that outlasts its acks during a sync": Bug(
+        (broken.LEASE_WHILE_SYNCING,), "stalls", "fifo"
     ),
 }
 

@@ -5,8 +5,6 @@ docs/understand/raft.md is this one; `--write` renews it.
 """
 
 import sys
-from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from raft import (
@@ -41,10 +39,11 @@ from raft.routes import Routes
 from raft.timing import RaftTiming
 from raft.turns import Turns
 from raft.voting import Voting
-from tests.simulation.patching import Patch, no, nothing, rewritten, yes
+from tests.simulation.patching import no, nothing, rewritten, yes
 from tests.simulation.raft import broken
 from tests.simulation.raft import node as simulated_node
 from tests.simulation.raft.broken import LEADS, NEVER_IN_FLIGHT, NO_TIMEOUT
+from tests.simulation.raft.rule import Rule
 from tests.simulation.raft.scenarios import directed, directed_elections, directed_faults
 from tests.simulation.raft.scenarios import directed_batches as batches
 from tests.simulation.raft.scenarios import directed_groups as groups
@@ -52,28 +51,10 @@ from tests.simulation.raft.scenarios import directed_held as held
 from tests.simulation.raft.scenarios import directed_joint as joint
 from tests.simulation.raft.scenarios import directed_messages as messages
 from tests.simulation.raft.scenarios import directed_pace as paced
+from tests.simulation.raft.sync_rules import SYNC_RULES
 
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "understand" / "raft.md"
 BEGIN, END = "<!-- rules -->\n", "<!-- end of rules -->\n"
-
-
-@dataclass(frozen=True)
-class Rule:
-    """A safety rule and its test: a scenario, random faults (`mutations.py`), or a test of another file."""
-
-    said: str
-    scenario: Callable[[], str] | None = None
-    off: tuple[Patch, ...] = ()
-    by_chance: str = ""
-    test: str = ""
-
-    @property
-    def shown_by(self) -> str:
-        if self.scenario is not None:
-            return f"`{self.scenario.__module__.rpartition('.')[2]}.{self.scenario.__name__}`"
-        if self.by_chance:
-            return f"`mutations`: {self.by_chance}"
-        return f"`{self.test}`"
 
 
 RULES: dict[str, tuple[Rule, ...]] = {
@@ -404,7 +385,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "... but not if the disk hangs",
             paced.hung_disk_is_silence,
-            ((Turns, "_is_disk_alive", yes),),
+            (broken.NEVER_HUNG,),
         ),
         Rule(
             "A message that is still arriving restarts the election timeout",
@@ -438,7 +419,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
             by_chance="a lone voter that does not wait for its disk",
         ),
         Rule(
-            "What arrives while a group's fsync runs waits for its end",
+            "Entries, votes and commits that arrive while a group's fsync runs wait for its end",
             groups.input_waits_for_the_fsync,
             ((Replica, "is_in_flight", NEVER_IN_FLIGHT),),
         ),
@@ -529,6 +510,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
             test="tests/simulation/raft/test_rules.py::test_a_suspended_leader_needs_a_clock_that_goes_on",
         ),
     ),
+    "Reads during a sync": SYNC_RULES,
     "The held log": (
         Rule(
             "Followers too keep what a member lacks, through restarts",

@@ -92,6 +92,10 @@ CONFIGURATIONS: dict[str, Options] = {
     "suspended": Options(suspensions=0.8, reads=60.0, crashes=0.1, **_COMPACT),
     "no-pre-votes": Options(has_pre_votes=False, reads=40.0, transfers=0.5, **_COMPACT),
     "slow-disks": Options(slow_disk=0.5, slow_disk_s=1.0, reads=30.0, transfers=0.5, **_COMPACT),
+    # Without an election timeout, only follower leases stand between a stall and a second leader.
+    "stalls": Options(
+        groups=2, stalls=1.0, reads=80.0, isolations=0.5, transfers=0.3, settle_s=7.0, **_COMPACT
+    ).with_settings(**IMPATIENT),
     "jams": Options(jams=1.5, reads=30.0, transfers=0.5, pool=5, changes=1.0, **_COMPACT),
     "disk-faults": Options(disk_faults=0.6, slow_disk=0.2, **_COMPACT),
     "failed-syncs": Options(failed_syncs=0.5, crashes=0.5, **_COMPACT),
@@ -109,6 +113,7 @@ CONFIGURATIONS: dict[str, Options] = {
         partitions=0.2,
         transfers=0.5,
         slow_disk=0.2,
+        stalls=0.2,
         jams=0.2,
         duration_s=20.0,
     ),

@@ -44,6 +44,7 @@ class Driver:
             (options.disk_faults, self._break_disk),
             (options.failed_syncs, self._fail_syncs),
             (options.failed_syncs, self._drop_cache),
+            (options.stalls, self._stall_disks),
             (options.jams, self._jam),
             (options.held_faults, self._disturb_held_log),
             (options.losses, self._lose_disk),
@@ -136,13 +137,18 @@ class Driver:
         def value() -> int:
             return machine.image.values.get(key, (0, 0))[0]
 
+        def answer(how: str) -> None:
+            if replica.is_in_flight:
+                world.stats[f"{how} during a sync"] += 1
+            checker.answered(node, how, key, value(), floor)
+
         def ready(is_confirmed: bool) -> None:
             if is_confirmed and node.life == life:
-                checker.answered(node, "barrier-read", key, value(), floor)
+                answer("barrier-read")
 
         if world.rng.random() < 0.5:
             if replica.lease_is_valid():
-                checker.answered(node, "lease-read", key, value(), floor)
+                answer("lease-read")
         else:
             node.step(lambda: replica.read_barrier(ready))
 
@@ -338,6 +344,14 @@ class Driver:
             disk.is_broken = False
 
         world.after(0.1 + 1.5 * rng.random(), heal)
+
+    def _stall_disks(self) -> None:
+        """One disk, or an array that all share: for less than a lease, or until they count as hung."""
+        rng, world = self._world.rng, self._world
+        until = world.now + 2.5 * world.settings.election_min_s * rng.random()
+        for node in world.nodes.values() if rng.random() < 0.4 else [self._pick()]:
+            node.disk.stalled_until = until
+            world.log("stalled disk", node.name, round(until, 3))
 
     def _fail_syncs(self) -> None:
         """The next sync fails, and perhaps that of the next start: on one disk, or on an array that all share."""

@@ -180,19 +180,3 @@ def test_a_leader_sends_its_appends_before_it_writes_its_own_log():
     stage.node("A").disk.append = lambda *_: sent.append(set(stage.world.queues))
     stage.put("A")
     assert sent == [{("A", "B"), ("A", "C")}]
-
-
-def test_a_read_barrier_that_came_during_a_sync_begins_at_its_end():
-    stage, held = Stage(), []
-    stage.lead("A")
-    disk = stage.node("A").disk
-    disk.append = lambda *batch: held.append(batch)
-    stage.put("A")
-    stage.forget_messages()
-    stage.replica("A").read_barrier(lambda _: None)
-    stage.pause(0.0)
-    assert not stage.world.queues
-    del disk.append
-    disk.append(*held.pop())
-    stage.pause(0.0)
-    assert set(stage.world.queues) == {("A", "B"), ("A", "C")}

@@ -18,7 +18,7 @@ SOON_S = 0.1
 """What a timer's bucket and an election add to a wait."""
 
 
-def _led(leader: str = "A", **options: object) -> Stage:
+def led(leader: str = "A", **options: object) -> Stage:
     """A group whose followers have heard the leader just now."""
     stage = Stage(settings=REAL, **options)
     stage.lead(leader)
@@ -27,7 +27,7 @@ def _led(leader: str = "A", **options: object) -> Stage:
     return stage
 
 
-def _until_led(stage: Stage, names: str, within_s: float) -> float | None:
+def until_led(stage: Stage, names: str, within_s: float) -> float | None:
     """How long these nodes talk until one of them leads; None: longer than that."""
     began = stage.world.now
     while not any(stage.replica(name).is_leader for name in names):
@@ -50,7 +50,7 @@ def _starve(stage: Stage, names: str, seconds: float, stall_s: float) -> None:
         stage.exchange(stage.names, stall_s + 0.004, 0.004)
 
 
-def _hold_disk(stage: Stage, name: str) -> Callable[[], None]:
+def hold_disk(stage: Stage, name: str) -> Callable[[], None]:
     """The node's next fsync lasts until what is returned is called."""
     disk, held = stage.node(name).disk, []
     disk.append, honest = (lambda *what: held.append(what)), disk.append
@@ -64,40 +64,40 @@ def _hold_disk(stage: Stage, name: str) -> Callable[[], None]:
 
 def silent_leader_is_replaced() -> str:
     """The leader hangs, or is cut off: no link closes. Another one leads within 0.4 s."""
-    return "" if _until_led(_led(), "BC", 0.3 + SOON_S) else "nobody leads"
+    return "" if until_led(led(), "BC", 0.3 + SOON_S) else "nobody leads"
 
 
 def closed_link_ends_patience() -> str:
     """On a busy machine a killed leader is replaced when the follower lease ends, before the election timeout."""
-    stage = _led()
+    stage = led()
     _starve(stage, "ABC", 8.0, 0.04)
     if stage.replica("B").guard.elections.election_timeout_s < 2 * REAL.election_min_s:
         return "not patient"
     stage.node("A").crash()
-    return "" if _until_led(stage, "BC", REAL.election_min_s + 0.5) else "nobody leads"
+    return "" if until_led(stage, "BC", REAL.election_min_s + 0.5) else "nobody leads"
 
 
 def closed_link_ends_no_promise() -> str:
     """Both followers lose their links to a leader that lives, and that goes on to read by its lease."""
-    stage = _led()
+    stage = led()
     for name in "BC":
         node = stage.node(name)
         node.step(lambda node=node: node.host.peer_down("A"))
-    if _until_led(stage, "BC", 1.0) is None:
+    if until_led(stage, "BC", 1.0) is None:
         return "nobody leads"
     return stale_lease(stage, "A", "B" if stage.leads("B") else "C", "BC")
 
 
 def lease_rests_on_the_echo() -> str:
     """Followers grant short leases and campaign when those end, so the leader's lease must be as short."""
-    stage = _led()
-    assert _until_led(stage, "BC", 1.0)
+    stage = led()
+    assert until_led(stage, "BC", 1.0)
     return stale_lease(stage, "A", "B" if stage.leads("B") else "C", "BC")
 
 
 def longer_promise_stands() -> str:
     """B grants a lease of 0.7 s, then of 0.25 s, and only the first ack reaches A: B must honour the first."""
-    stage = _led()
+    stage = led()
     timing = stage.node("A").host.timing
     short_ms, timing.follower_lease_ms = timing.follower_lease_ms, 700
     stage.put("A")
@@ -107,13 +107,13 @@ def longer_promise_stands() -> str:
     timing.follower_lease_ms = short_ms
     stage.put("A")
     stage.deliver("A", "B")
-    assert _until_led(stage, "BC", 1.5)
+    assert until_led(stage, "BC", 1.5)
     return stale_lease(stage, "A", "B", "BC")
 
 
 def promise_within_the_quiet_time() -> str:
     """A asks for five seconds, B agrees and restarts: A's lease must end before B's quiet time does."""
-    stage = _led()
+    stage = led()
     stage.node("A").host.timing.follower_lease_ms = 5000
     stage.put("A")
     stage.deliver("A", "B")
@@ -122,13 +122,13 @@ def promise_within_the_quiet_time() -> str:
     stage.node("B").crash()
     stage.forget_messages()
     stage.node("B").restart()
-    assert _until_led(stage, "BC", 1.2)
+    assert until_led(stage, "BC", 1.2)
     return stale_lease(stage, "A", "B", "BC")
 
 
 def promise_outlives_a_rest() -> str:
     """B's replica is put to rest and opened again long after its process started: it must not help C yet."""
-    stage = _led()
+    stage = led()
     stage.exchange("ABC", 1.0)
     stage.put("A")
     stage.deliver("A", "B")
@@ -140,7 +140,7 @@ def promise_outlives_a_rest() -> str:
     node.machines[GROUP] = SimMachine(node, GROUP, image)
     node.host.open_group(GROUP, node.machines[GROUP], lambda: None)
     stage.replica("C").guard.elections.leader_contact_at = NEVER
-    assert _until_led(stage, "BC", 1.2)
+    assert until_led(stage, "BC", 1.2)
     return stale_lease(stage, "A", "B", "BC")
 
 
@@ -148,7 +148,7 @@ def older_release_gets_its_heartbeats() -> str:
     """A starved leader of many groups speaks less often, but not to C, which would stand after 0.7 s of silence."""
     longest = {}
     for old in ("", "C"):
-        stage = _led(old_nodes=old)
+        stage = led(old_nodes=old)
         host = stage.node("A").host
         host._adapt = lambda now: None
         for _ in range(200):
@@ -167,7 +167,7 @@ def older_release_gets_its_heartbeats() -> str:
 
 def followers_do_not_split_the_vote() -> str:
     """B and C miss their leader at the same instant, and their messages cross: one term is enough."""
-    stage = _led()
+    stage = led()
     term = stage.replica("A").term
     stage.pause(0.3 + SOON_S)
     for _ in range(4):
@@ -182,17 +182,17 @@ def followers_do_not_split_the_vote() -> str:
 
 def refused_candidate_asks_again() -> str:
     """C lacks the last entry and B's first round is lost: B is elected a moment later, not a timeout later."""
-    stage = _led()
+    stage = led()
     stage.put("A")
     stage.deliver("A", "B")
     stage.pause(0.3 + 0.05)
     stage.forget_messages()
-    return "" if _until_led(stage, "BC", SOON_S + 0.02) else "nobody leads"
+    return "" if until_led(stage, "BC", SOON_S + 0.02) else "nobody leads"
 
 
 def starved_followers_wait() -> str:
     """The whole machine stands still for two seconds, and the leader comes back last: it goes on leading."""
-    stage = _led()
+    stage = led()
     terms = _terms(stage)
     for name, seconds in zip("ABC", (2.15, 2.0, 2.0), strict=True):
         stage.node(name).suspend(seconds)
@@ -203,7 +203,7 @@ def starved_followers_wait() -> str:
 
 def starved_leader_stays() -> str:
     """The whole machine stands still for two seconds, and the leader comes back first: it does not step down."""
-    stage = _led()
+    stage = led()
     for name, seconds in zip("ABC", (2.0, 2.15, 2.15), strict=True):
         stage.node(name).suspend(seconds)
     stage.pause(2.1)
@@ -212,7 +212,7 @@ def starved_leader_stays() -> str:
 
 def crowded_leader_asks_for_patience() -> str:
     """Only the leader's machine is crowded. Its timers are a little late all the time, then it stalls for 1.5 s."""
-    stage = _led()
+    stage = led()
     terms = _terms(stage)
     _starve(stage, "A", 6.0, 0.04)
     stage.node("A").suspend(1.5)
@@ -222,7 +222,7 @@ def crowded_leader_asks_for_patience() -> str:
 
 def late_answers_teach_patience() -> str:
     """The network has held messages for 0.28 s; when it holds them for 0.4 s nobody stands."""
-    stage = _led()
+    stage = led()
     terms = _terms(stage)
     for held_s in (0.28, 0.4):
         stage.put("A")
@@ -233,29 +233,29 @@ def late_answers_teach_patience() -> str:
 
 def a_hang_teaches_nothing() -> str:
     """A follower hung for three seconds. Soon afterwards a silent leader is replaced as fast as ever."""
-    stage = _led()
+    stage = led()
     stage.node("B").suspend(3.0)
     stage.exchange("ABC", 3.5)
-    return "" if _until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
+    return "" if until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
 
 
 def a_slow_start_teaches_nothing() -> str:
     """A follower starts again and is late for its first timer. Then a silent leader is replaced as fast as ever."""
-    stage = _led()
+    stage = led()
     stage.node("B").crash()
     stage.node("B").restart()
     stage.exchange("AC", REAL.election_min_s - 0.1)
     stage.forget_messages()
     stage.node("B").suspend(0.8)
     stage.exchange("ABC", 1.5)
-    return "" if _until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
+    return "" if until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
 
 
 def slow_disk_is_no_silence() -> str:
     """The leader's fsync takes 0.6 s: it stays."""
-    stage = _led()
+    stage = led()
     terms = _terms(stage)
-    release = _hold_disk(stage, "A")
+    release = hold_disk(stage, "A")
     stage.put("A")
     stage.exchange("ABC", 0.6)
     release()
@@ -265,7 +265,7 @@ def slow_disk_is_no_silence() -> str:
 
 def unsynced_record_delays_no_heartbeat() -> str:
     """The leader's log gets a record between its timer and its turn: the heartbeat still leaves in that turn."""
-    stage = _led()
+    stage = led()
     leader, timers = stage.replica("A"), stage.node("A").host._timers
     fire, has_recorded = timers._on_due, []
 
@@ -273,7 +273,7 @@ def unsynced_record_delays_no_heartbeat() -> str:
         fire()
         if leader.guard.needs_tick and not has_recorded:
             stage.forget_messages()
-            _hold_disk(stage, "A")
+            hold_disk(stage, "A")
             last = leader.journal.checkpoint
             leader.checkpoint(last.index, last.term, last.state)
             has_recorded.append(True)
@@ -288,8 +288,8 @@ def unsynced_record_delays_no_heartbeat() -> str:
 
 def hung_disk_is_silence() -> str:
     """The leader's fsync never ends: it is replaced."""
-    stage = _led()
-    _hold_disk(stage, "A")
+    stage = led()
+    hold_disk(stage, "A")
     stage.put("A")
     stage.exchange("ABC", 1.5)
     return "" if stage.leads("B") or stage.leads("C") else "nobody else leads"
@@ -297,7 +297,7 @@ def hung_disk_is_silence() -> str:
 
 def long_message_is_no_silence() -> str:
     """An append takes a second to arrive, part after part: nobody stands."""
-    stage = _led()
+    stage = led()
     terms = _terms(stage)
     stage.put("A")
     for _ in range(20):
@@ -309,14 +309,14 @@ def long_message_is_no_silence() -> str:
 
 def restart_of_all() -> str:
     """Everybody is killed and starts again: a leader is there as soon as the quiet time is over."""
-    stage = _led()
+    stage = led()
     for _ in range(3):
         for node in stage.world.nodes.values():
             node.crash()
         stage.forget_messages()
         for node in stage.world.nodes.values():
             node.restart()
-        took_s = _until_led(stage, "ABC", REAL.election_min_s + 0.07)
+        took_s = until_led(stage, "ABC", REAL.election_min_s + 0.07)
         if took_s is None or took_s < REAL.election_min_s:
             return f"led after {took_s} s"
     return ""
@@ -324,7 +324,7 @@ def restart_of_all() -> str:
 
 def successor_stands_at_once() -> str:
     """The request to take over arrives together with a commit: B applies that and stands, without any timer."""
-    stage = _led()
+    stage = led()
     stage.put("A")
     stage.deliver("A", "B")
     stage.deliver("B", "A")
