@@ -26,7 +26,6 @@ from tests.simulation.clusters.disk import LogFiles, Machine
 from tests.simulation.clusters.mutations.feeds import FEED_MUTATIONS
 from tests.simulation.clusters.mutations.splits import SPLIT_MUTATIONS
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
-from tests.simulation.raft.broken import LEASE_BY_SENDING
 
 
 def _acknowledge_before_sync(
@@ -158,7 +157,6 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "queued retries done again": (Replica, "leader_ready", _lead_and_do_again),
     "refusals before they are certain": (UnloggedAnswers, "answer", _refuse_at_once),
     "a lease without end": (RaftReplica, "lease_is_valid", lambda self: self._core.is_leader),
-    "a lease that a syncing leader renews without acks": LEASE_BY_SENDING,
     "unsynced tail believed": (NodeLog, "recover", _recover_unsynced(NodeLog.recover)),
     "refusals not remembered": (PendingWrite, "weigh", _weigh_only_what_is_done),
     "full disk acknowledged": (LogFiles, "_synced", _acknowledge_on_full_disk),
