@@ -9,6 +9,7 @@
 - `inspection/`: how every process is asked about itself
 - `streams/`: their names and records; `triggers/`: their table and roles; `encryption/`: key services
 - `clocks/`: the cluster's time; `cpu_pressure.py`: how near a process is to the end of its CPU
+- `jobs/`: the scheduler by which long work gives way to clients
 - `bulkheads/`: bounded threads and queues for what lies outside the cluster
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
 - `durable.py`: files and folders that survive a power cut

@@ -53,6 +53,7 @@ from storagenode.groups.groups import Groups
 from storagenode.network.peers import Peers
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.context import BACKLOG_RECORDS_MAX, ReplicaContext
+from storagenode.replicas.job_writes import JobWrites
 from storagenode.replicas.log_entries import (
     ReplicaState,
     decode_applied,
@@ -102,6 +103,8 @@ class Node:
         scans: Unfinished pages.
         disk_waits: Reads that wait for the disk.
         write_turns: Keeps one table's writes from holding up those of others.
+        jobs: Has long work give way to clients.
+        job_writes: Where the writes of jobs wait for its turns.
         changes: Which replicas have changed; periodic work visits no others.
         environment: Clock and scheduling.
         now: Monotonic clock.
@@ -171,6 +174,8 @@ class Node:
         self._peers = peers
         self._spawn = spawn
         self._migrate = migrate
+        self.jobs = engine.budget.jobs
+        self.job_writes = JobWrites(self.jobs, environment.now)
         self.scans = ScanRunner(environment)
         self.disk_waits = DiskWaits(read_threads)
         self.groups = Groups(

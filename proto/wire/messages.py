@@ -170,11 +170,12 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
     """All raft messages one turn of a storage node has for a peer; opaque outside `raft`.
 
-    `durable_batch` is the last durable batch of the sender's log.
+    `durable_batch` is the last durable batch of the sender's log. `has_clients`: they use the sender now.
     """
 
     payload: bytes
     durable_batch: int = 0
+    has_clients: bool = False
 
 
 # --- requests --------------------------------------------------------------------------------------------
@@ -235,6 +236,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     index's entries; it has no request id, for the batch makes it safe to repeat. Nor has one that is a `step` of a
     transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`. With CAUSE_LOAD,
     a batch names a round of a copy (`copy_messages`).
+    A round or a backfill's batch that `catches_up` with clients' writes does not give way to clients.
 
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
@@ -269,6 +271,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     rules_max: int = 0
     erased: list[bytes] = []
     unswept: list[ErasureRule] = []
+    catches_up: bool = False
 
 
 class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
@@ -425,6 +428,7 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
     partition remembers of its table's (`FeedBatch`). The feed ends at `feed_position`. For each other region,
     `sent` is its recorded progress, `sending` its present progress, and `unsent` the time of the oldest change that
     it lacks. All global indexes have the feed up to `indexed`. Only a global table has `deletions`.
+    `jobs_give_way` says that clients use the node or a neighbour.
     """
 
     id: int
@@ -439,6 +443,7 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
     indexed: int = 0
     repair: region_messages.RepairReport | None = None
     deletions: region_messages.DeletionStats | None = None
+    jobs_give_way: bool = False
 
 
 class Refused(msgspec.Struct, array_like=True, tag=40, gc=False, frozen=True):

@@ -227,7 +227,9 @@ class Archive(Feature):
             dependencies = ArchiveDependencies(
                 engine=core.engine,
                 uploads=uploads,
-                copies=BaseCopies(core.snapshot, uploads, platform.now, options.archive_copy_rate),
+                copies=BaseCopies(
+                    core.snapshot, uploads, platform.now, options.archive_copy_rate, core.jobs
+                ),
                 cluster_id=core.cluster_id,
                 spawn=core.spawn,
                 interval_s=options.archive_interval_s,
@@ -293,7 +295,13 @@ class ItemErasures(Feature):
 
     def __init__(self, core: Core, feeder: IndexFeeder, sender: RegionSender) -> None:
         self._pages = ErasurePages(
-            core.engine, core.apply_round.flush, core.spawn, feeder, sender, core.platform.now
+            core.engine,
+            core.apply_round.flush,
+            core.spawn,
+            feeder,
+            sender,
+            core.node.job_writes,
+            core.platform.now,
         )
 
     def handlers(self) -> Handlers:
@@ -315,6 +323,7 @@ class TimeToLive(Feature):
             core.environment,
             core.platform.deletion_clock,
             other_regions,
+            core.node.job_writes,
             core.options.ttl_interval_s,
             on_deleted=counting.expired,
         )

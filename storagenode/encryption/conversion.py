@@ -30,7 +30,6 @@ from datamodel.items.stored_items import LockedRecord
 from storagenode.encryption.cipher import ENCRYPTED_KINDS
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
-from storagenode.engines.bulk_writes import REST_FACTOR, REST_S_MAX
 from storagenode.engines.engine import (
     Cursor,
     Mutation,
@@ -45,6 +44,9 @@ STEP_RECORDS: Final = 500
 STEP_BYTES: Final = 1 << 20
 """One step reads up to either limit. Its results are written on the event loop in one batch, so the limits bound
 how long requests wait for it."""
+SHORT_STEP_RECORDS: Final = 125
+SHORT_STEP_BYTES: Final = 128 << 10
+"""The same limits while jobs give way to clients."""
 
 _EVERYTHING: Final = tuple((bytes([kind]), bytes([kind + 1])) for kind in ENCRYPTED_KINDS)
 
@@ -135,24 +137,25 @@ class Conversion:
 
     async def _step(self, start: bytes, end: bytes) -> tuple[bytes, int]:
         """Convert the first records of a range. Returns where to go on, and the bytes that were read."""
-        engine, now = self._engine, asyncio.get_running_loop().time
-        # While this turn is held, no range is being deleted or installed from a snapshot.
-        async with engine.budget.bulk_turn:
+        engine, jobs = self._engine, self._engine.budget.jobs
+        # While `bulk_turn` is held, no range is being deleted or installed from a snapshot.
+        async with jobs.step(), engine.budget.bulk_turn:
             await engine.budget.wait()
-            began = now()
+            records_max = jobs.step_size(SHORT_STEP_RECORDS, STEP_RECORDS)
+            bytes_max = jobs.step_size(SHORT_STEP_BYTES, STEP_BYTES)
             # Replicas go on writing while the thread reads. What they write has the new key already, and must not
             # be replaced by the older value that was read.
             with engine.watching() as written:
                 converted, behind, size = await asyncio.to_thread(
-                    self._read, engine.stored.walk(start, end)
+                    self._read, engine.stored.walk(start, end), records_max, bytes_max
                 )
             engine.stored.write([each for each in converted if each[0] not in written])
         assert not behind or behind > start, "every step advances, so a conversion ends"
-        # Rest in proportion to the work, to leave the node's time to requests.
-        await asyncio.sleep(min(REST_FACTOR * (now() - began), REST_S_MAX))
         return behind or end, size
 
-    def _read(self, cursor: Cursor[bytes | None]) -> tuple[list[Mutation], bytes, int]:
+    def _read(
+        self, cursor: Cursor[bytes | None], records_max: int, bytes_max: int
+    ) -> tuple[list[Mutation], bytes, int]:
         """Read and re-encrypt one step's records, in a thread.
 
         Returns:
@@ -170,6 +173,6 @@ class Conversion:
                 except Corruption:
                     pass  # its next reader, or a scrub, has the replica repaired
                 size += len(key) + len(value or b"")
-                if value is None or count >= STEP_RECORDS or size >= STEP_BYTES:
+                if value is None or count >= records_max or size >= bytes_max:
                     return converted, key + b"\0", size
         return converted, b"", size

@@ -1,44 +1,37 @@
 """Reading whole ranges of the engine in steps that hold up no request: for copies, digests and counts.
 
 A step runs in a thread, so that the loop never waits for the disk. A thread that computes still takes the
-interpreter's lock from the loop, so steps are short, run one at a time, and are followed by a rest.
+interpreter's lock from the loop, so steps are short, run one at a time, and take the scheduler's turns.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import closing
-from typing import Final, TypeVar
+from typing import TypeVar
 
+from runtime.jobs.scheduler import Scheduler
 from storagenode.engines.engine import Range, View
-
-REST_FACTOR: Final = 0.5
-"""The rest after a step, as a multiple of its duration. A busy loop or disk makes both longer."""
-REST_S_MAX: Final = 0.1
 
 _Result = TypeVar("_Result")
 
 
 class PacedReads:
-    """The turns of one kind of background reading on a node."""
+    """One kind of background reading on a node."""
 
-    def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._rests_until = float("-inf")
+    def __init__(self, jobs: Scheduler) -> None:
+        self._jobs = jobs
+        self._one_at_a_time = asyncio.Lock()
 
-    async def run(self, steps: Iterator[_Result]) -> AsyncIterator[_Result]:
+    async def run(
+        self, steps: Iterator[_Result], *, comes_first: bool = False
+    ) -> AsyncIterator[_Result]:
         """Yield the results of `steps`, each computed in a thread. None of them may be None.
 
-        What the caller does with a result counts as rest.
+        Reading that `comes_first` restores a replica, and gives way to nobody.
         """
-        now = asyncio.get_running_loop().time
         while True:
-            async with self._turn:
-                if (rest_s := self._rests_until - now()) > 0:
-                    await asyncio.sleep(rest_s)
-                began = now()
+            async with self._one_at_a_time, self._jobs.step(comes_first=comes_first):
                 result = await asyncio.to_thread(next, steps, None)
-                ended = now()
-                self._rests_until = ended + min(REST_FACTOR * (ended - began), REST_S_MAX)
             if result is None:
                 return
             yield result

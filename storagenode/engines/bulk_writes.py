@@ -11,10 +11,8 @@ from storagenode.engines.write_budget import WriteBudget
 
 STEP_BYTES: Final = 512 << 10
 """A step of deletion ends when it has read this much."""
-REST_FACTOR: Final = 0.5
-"""After each step the writer sleeps this multiple of the step's duration, so a slow disk gets fewer steps."""
-REST_S_MIN: Final = 0.003
-REST_S_MAX: Final = 0.5
+SHORT_STEP_KEYS: Final = 250
+"""The most keys that a step deletes while jobs give way to clients."""
 
 Step: TypeAlias = Callable[[], list[Mutation]]
 """Reads from the disk, perhaps in another thread, and returns what is to be written. Steps of one iterator run in
@@ -33,23 +31,23 @@ class BulkTarget(Protocol):
         """Walk over keys and the lengths of their values (see `View.sizes`)."""
 
 
-async def write_paced(engine: BulkTarget, steps: Iterable[Step]) -> None:
+async def write_paced(
+    engine: BulkTarget, steps: Iterable[Step], *, comes_first: bool = False
+) -> None:
     """Run steps off the event loop.
 
-    All such work of a node is serialised: one step at a time, when the write budget allows, with a pause after it.
+    All such work of a node is serialised: one step at a time, when the scheduler and the write budget allow. Work
+    that `comes_first` restores a replica, and gives way to nobody.
     """
-    now = asyncio.get_running_loop().time
-    left = iter(steps)
+    left, budget = iter(steps), engine.budget
     while True:
-        async with engine.budget.bulk_turn:
-            await engine.budget.wait()
+        async with budget.jobs.step(comes_first=comes_first), budget.bulk_turn:
+            await budget.wait()
             step = next(left, None)  # only now: its cursor holds the engine's files
             if step is None:
                 return
-            began = now()
             if mutations := await asyncio.to_thread(step):
                 await engine.write_bulk(mutations)
-                await asyncio.sleep(min(max(REST_FACTOR * (now() - began), REST_S_MIN), REST_S_MAX))
 
 
 def deletion_steps(engine: BulkTarget, start: bytes, end: bytes, step_keys: int) -> Iterator[Step]:
@@ -58,7 +56,7 @@ def deletion_steps(engine: BulkTarget, start: bytes, end: bytes, step_keys: int)
     Each step begins where the last one ended, so keys written meanwhile into the finished part stay.
     """
 
-    def read(cursor: Cursor[int | None]) -> list[Mutation]:
+    def read(cursor: Cursor[int | None], keys_max: int) -> list[Mutation]:
         nonlocal start
         deletions: list[Mutation] = []
         size = 0
@@ -67,11 +65,12 @@ def deletion_steps(engine: BulkTarget, start: bytes, end: bytes, step_keys: int)
                 if length is not None:
                     deletions.append((key, None))
                     size += length
-                if length is None or len(deletions) >= step_keys or size >= STEP_BYTES:
+                if length is None or len(deletions) >= keys_max or size >= STEP_BYTES:
                     start = key + b"\0"
                     return deletions
         start = end
         return deletions
 
     while start < end:
-        yield partial(read, engine.sizes(start, end))
+        keys_max = engine.budget.jobs.step_size(SHORT_STEP_KEYS, step_keys)
+        yield partial(read, engine.sizes(start, end), keys_max)

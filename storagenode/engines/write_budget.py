@@ -19,6 +19,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from runtime.jobs.scheduler import UNPACED
+
 BUDGET_BYTES: Final = 8 << 20
 """Bytes that may be written after a moment with no flush in progress. It is half of the memory table
 (`leveldb_engine.WRITE_BUFFER_BYTES`), so that the engine begins at most one new memory table.
@@ -62,6 +64,7 @@ class WriteBudget:
     Attributes:
         waits: How often the budget ran out.
         bulk_turn: The lock held for each step of `bulk_writes.write_paced`.
+        jobs: The scheduler of the node that has the engine. All long work on the engine takes its turns there.
     """
 
     __slots__ = (
@@ -76,6 +79,7 @@ class WriteBudget:
         "_want_at",
         "_written",
         "bulk_turn",
+        "jobs",
         "waits",
     )
 
@@ -89,6 +93,7 @@ class WriteBudget:
         self._pause: asyncio.TimerHandle | None = None
         self._on_budget: Callable[[], None] = lambda: None
         self.bulk_turn = asyncio.Lock()
+        self.jobs = UNPACED
 
     def keep(
         self,

@@ -51,7 +51,7 @@ class Rechecker:
         self.returned = 0
         self._node = node
         self._engine = engine
-        self._reads = PacedReads()
+        self._reads = PacedReads(engine.budget.jobs)
 
     async def run(self, replica: Replica, fault: int) -> None:
         """Check a replica until it serves again or never can. `fault` is its `status.faults` when it left."""
@@ -94,7 +94,7 @@ class Rechecker:
         try:
             while True:
                 with closing(self._engine.snapshot()) as snapshot, suppress(SnapshotExpired):
-                    async for size in self._reads.run(check.steps(snapshot)):
+                    async for size in self._reads.run(check.steps(snapshot), comes_first=True):
                         await asyncio.sleep(size / BYTES_PER_S)
                     return True
                 # A new snapshot shows the same state, unless there were entries. But then the partition has a

@@ -46,7 +46,7 @@ class Recounter:
     def __init__(self, node: Holder[Replica], engine: Engine) -> None:
         self._agenda = Agenda(node)
         self._engine = engine
-        self._reads = PacedReads()
+        self._reads = PacedReads(engine.budget.jobs)
 
     async def run(self) -> None:
         """Recount what is estimated, until cancelled."""

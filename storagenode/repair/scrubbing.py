@@ -194,7 +194,7 @@ class Scrubber:
         self._readings: dict[GroupId, tuple[int, _Reading]] = {}
         self._next_pieces: dict[GroupId, tuple[ScrubPiece, asyncio.Future[_Reading]]] = {}
         self._one_at_a_time = asyncio.Semaphore(1)
-        self._reads = PacedReads()
+        self._reads = PacedReads(engine.budget.jobs)
         self._asked_at: dict[GroupId, float] = {}
         self._agenda = Agenda(node, lambda group: self._asked_at.pop(group, None))
         self._waiting: dict[GroupId, list[asyncio.Future[Comparison]]] = {}

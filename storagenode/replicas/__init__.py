@@ -2,5 +2,5 @@
 
 Lives here: what happens between a request and its answer on one partition. Never here: a socket, another node, a
 file. Read `replica.py` and `log_entries.py` first, then the packages `reads/` and `leading/` (writes).
-`shedding.py` has the rules by which both drop work under overload.
+`shedding.py` has the rules by which both drop work under overload. `job_writes.py` holds back jobs' writes.
 """

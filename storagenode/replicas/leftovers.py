@@ -6,7 +6,8 @@ from itertools import chain
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from storagenode.engines.bulk_writes import REST_S_MIN, Step, deletion_steps
+from runtime.jobs.scheduler import Turn
+from storagenode.engines.bulk_writes import Step, deletion_steps
 from storagenode.engines.engine import Engine, Range
 from storagenode.replicas.replica import Replica
 
@@ -32,15 +33,17 @@ class Leftovers:
         if known is None or known[0] != ranges:
             steps = (deletion_steps(self._engine, *each, self._step_keys) for each in ranges)
             known = self._deletions[replica] = ranges, chain.from_iterable(steps)
+        turn = Turn()  # most replicas have nothing to delete, and need no turn to find that out
         for _ in range(STEPS_PER_ROUND_MAX):
             if not replica.status.serves or not self._engine.budget.is_open:
                 return True
             step = next(known[1], None)
             if step is None:
                 return False
-            if (
-                deletions := step()
-            ):  # on the loop, so that the replica's state cannot change meanwhile
+            # On the loop, so that the replica's state cannot change meanwhile.
+            if deletions := step():
                 self._engine.write(deletions)
-                await asyncio.sleep(REST_S_MIN)
+                turn.end()
+                await asyncio.sleep(0)
+                turn = await self._engine.budget.jobs.turn()
         return True

@@ -7,7 +7,7 @@ from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
 from proto.wire.region_messages import BEHIND_MS, DeletionStats, RepairReport, Sending, SentTo
 from raft.group import GroupId
-from storagenode.engines.engine import View, feed_key
+from storagenode.engines.engine import Engine, View, feed_key
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import decode_feed_record
 from storagenode.replicas.tombstone_tally import TombstoneTally
@@ -63,7 +63,7 @@ class Measured(Sends, Protocol):
         """Position up to which all global indexes have the changes."""
 
 
-def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
+def stats_reply(request_id: int, of: Measured, engine: Engine) -> StatsReply:
     """The answer to `Stats`.
 
     Raises:
@@ -71,7 +71,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
     """
     unsent, sending = [], []
     for sent in of.feed.sent:
-        unsent.append(oldest_unsent(of.group_id, stand_of(of, sent), view))
+        unsent.append(oldest_unsent(of.group_id, stand_of(of, sent), engine))
         sending.append(sending_of(of, sent))
     epoch = b"" if (rule := of.feed.repair_rule) is None else rule.epoch
     return StatsReply(
@@ -89,6 +89,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
             of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits), of.written_us
         ),
         deletions=_tombstones(of.tally, of.feed) if of.feed.is_global else None,
+        jobs_give_way=engine.budget.jobs.gives_way,
     )
 
 

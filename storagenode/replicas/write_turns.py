@@ -41,12 +41,16 @@ class WriteTurns:
         self._stall = -1
         self._stalled_bytes: dict[int, int] = {}
 
+    def is_history(self, table_id: int, now: float) -> bool:
+        """Whether a table is the history's."""
+        if now - self._looked_up_at > LOOK_UP_S:
+            self._history, self._looked_up_at = self.find_history(), now
+        return table_id == self._history
+
     def divisor(self, table_id: int, now: float) -> int:
         """Record that a table writes, and return by how much the limits of its entry are divided."""
         if table_id != self._last_table:
-            if now - self._looked_up_at > LOOK_UP_S:
-                self._history, self._looked_up_at = self.find_history(), now
-            if table_id == self._history:
+            if self.is_history(table_id, now):
                 return SHORT_ENTRY_DIVISOR
             self._last_table, self._company_until = table_id, self._last_at + COMPANY_S
         self._last_at = now

@@ -2,15 +2,17 @@
 
 import logging
 from collections.abc import Callable, Mapping
+from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
 
 from msgspec.structs import replace
 
+from catalog.rows import CATALOG_GROUP
 from datamodel.errors import InternalServerError
 from proto.wire.clock_messages import AskTime
 from proto.wire.disk_messages import DiskReport
-from proto.wire.feed_messages import DescribeFeed, ReadFeed
+from proto.wire.feed_messages import CAUSE_LOAD, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.health_messages import AskHealth, Health
 from proto.wire.inspection_messages import Inspect, Inspected
@@ -47,6 +49,7 @@ from storagenode.replicas import write_kinds
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.write_kinds import kind_of
 from storagenode.serving.backlog import Backlog
+from storagenode.serving.clients import Clients
 from storagenode.serving.inspections import Inspections
 from storagenode.throughput.disk_reserve import DiskReserve
 from storagenode.throughput.partition_limits import PartitionLimits
@@ -64,6 +67,19 @@ REPLICA_REQUESTS: Final[dict[type[Any], Callable[[Replica, Link, Any], None]]] =
     DescribeFeed: lambda replica, link, request: replica.on_describe_feed(link, request),
     Stats: Replica.on_stats,
 }
+
+
+def _is_of_job(link: Link, request: Write) -> bool:
+    """Whether a write fills a table or an index, or belongs to a bulk put."""
+    batch = request.batch
+    if request.cause == CAUSE_LOAD or (batch is not None and batch.after_key != batch.upto_key):
+        return bool(request.actions) and not request.catches_up
+    is_bulk = request.each or bool(request.local_indexes)
+    return (
+        is_bulk
+        and (link.peer.acts_for or link.peer.role) == ADMIN
+        and request.group != CATALOG_GROUP
+    )
 
 
 class Requests:
@@ -112,6 +128,7 @@ class Requests:
         self._on_health = on_health
         self._clients: dict[Link, Hello] = {}
         self._backlog = Backlog(node.environment, self._handle)
+        self._signs = Clients(node.environment, node.jobs, peers, self._is_history)
         self._shares = TableShares(node.now)
         self._handlers = {kind: limits.limited(kind, h) for kind, h in REPLICA_REQUESTS.items()}
         self._handlers.update(others)
@@ -158,6 +175,8 @@ class Requests:
             self._tell_catalog(link, 0)
             return
         if (peer.acts_for or peer.role) == ROUTER:
+            if not self._peers.has_clients:
+                self._signs.look_at(messages)
             self._backlog.take(link, messages)
             return
         for message in messages:
@@ -165,15 +184,25 @@ class Requests:
                 if self._peers.is_current(link):
                     node_id, batch = NodeId(link.peer.node_id), message.payload
                     self._peers.batches[node_id] = message.durable_batch
+                    if message.has_clients and not self._signs.are_near:
+                        self._signs.note_near()
                     if self._reserve.is_exhausted:
                         batch = self._reserve.filtered(node_id, batch, self._host.groups())
                     self._host.receive(node_id, batch)
             else:
                 self._handle(link, message)
 
-    def _handle(self, link: Link, message: Message) -> None:
+    def _is_history(self, group: int) -> bool:
+        replica, node = self._replicas.get(group), self._node
+        return replica is not None and node.write_turns.is_history(replica.table_id, node.now())
+
+    def _handle_due(self, link: Link, request: Write) -> None:
+        if link.is_up:
+            self._handle(link, request, is_due=True)
+
+    def _handle(self, link: Link, message: Message, *, is_due: bool = False) -> None:
         try:
-            self._answer(link, message)
+            self._answer(link, message, is_due)
         except Exception as error:  # noqa: BLE001  # it must not reach the link that all share
             self._answer_failure(link, message, error)
 
@@ -194,7 +223,7 @@ class Requests:
             if kind in (Discover, TellUse, AskUse):
                 link.send(Unavailable(message.id, "internal error"))
 
-    def _answer(self, link: Link, message: Any) -> None:
+    def _answer(self, link: Link, message: Any, is_due: bool) -> None:
         kind = type(message)
         handler = self._handlers.get(kind)
         if handler is not None:
@@ -203,6 +232,15 @@ class Requests:
                 link.send(WrongPartition(message.id, message.group))
             elif self._peers.is_suspended:
                 link.send(Unavailable(message.id, "the disk went back in time"))
+            elif (
+                kind is Write
+                and (message.cause == CAUSE_LOAD or link.peer.role != ROUTER)
+                and not is_due
+                and _is_of_job(link, message)
+            ):
+                self._node.job_writes.take(
+                    replica, message, partial(self._handle_due, link, message)
+                )
             elif not (
                 self._reserve.full
                 and kind is Write

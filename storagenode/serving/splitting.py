@@ -95,7 +95,7 @@ class Splitter:
         spawn: Callable[[Awaitable[None]], object],
     ) -> None:
         """Create; `spawn` runs a background task."""
-        self._reads = PacedReads()
+        self._reads = PacedReads(engine.budget.jobs)
         self.splits = 0
         self._node = node
         self._engine = engine

@@ -163,6 +163,7 @@ class Installation:
         is_noted: Whether the replica's old state is given up.
         is_complete: Whether the engine holds the whole snapshot.
         written_bytes: What this process has written of it.
+        comes_first: Whether it restores a replica, and so gives way to nobody. A move does not.
     """
 
     def __init__(self, context: InstallationContext, replica: Replica) -> None:
@@ -171,6 +172,7 @@ class Installation:
         self.position = self._stored = Position()
         self.capture: Capture | None = None
         self.is_noted = self.is_complete = False
+        self.comes_first = True
         self.done_bytes = self.total_bytes = self.written_bytes = 0
         self._context, self._engine = context, context.engine
         self._head = control_pb2.SnapshotHead()
@@ -287,7 +289,7 @@ class Installation:
 
         if mutations:
             self._engine.expect(*data_range(self.replica.start, self.replica.end), self.total_bytes)
-            await write_paced(self._engine, steps())
+            await write_paced(self._engine, steps(), comes_first=self.comes_first)
 
     async def _give_up_state(self) -> None:
         position, self.position = self.position, Position()  # not true before the buffer is written

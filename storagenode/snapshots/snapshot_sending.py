@@ -25,8 +25,9 @@ import msgspec
 from zlib_ng.zlib_ng import crc32
 
 from proto import control_pb2
-from raft.group import Environment, Timer
+from raft.group import Configuration, Environment, Timer
 from raft.membership import encode_configuration
+from runtime.jobs.scheduler import UNPACED, Scheduler
 from storagenode.encryption.cipher import PLAIN, DiskCipher
 from storagenode.engines.bulk_reads import PacedReads, slices
 from storagenode.engines.engine import Mutation, Snapshot, SnapshotExpired
@@ -45,6 +46,9 @@ CHUNK_RECORDS = 2000
 """A chunk ends at this many records or at `CHUNK_BYTES`: handling one holds up the receiver's loop for about ten
 milliseconds.
 """
+SHORT_CHUNK_BYTES = 256 << 10
+SHORT_CHUNK_RECORDS = 250
+"""The same limits for a move while jobs give way to clients."""
 CHUNKS_PER_S_MIN = 16
 CHUNK_BYTES_MIN = 2 << 10
 """At a low rate chunks are smaller, so that no receiver takes the sender for silent."""
@@ -71,6 +75,16 @@ class Busy(Exception):
 
 class Unsound(Exception):
     """The replica was found damaged while its state was sent: what was sent must not be used."""
+
+
+def is_move(configuration: Configuration, is_up: Callable[[str], bool]) -> bool:
+    """Whether a copy only moves a replica: it is for a learner, and no voter is lost.
+
+    A move is a job that gives way to clients. Any other copy restores a replica, and comes first.
+    """
+    members = configuration.members
+    has_learner = any(each.is_learner for each in members)
+    return has_learner and all(each.is_learner or is_up(each.node_id) for each in members)
 
 
 class HeldSnapshot:
@@ -159,7 +173,9 @@ class _Answer:
         self._named = request.snapshot_id if request.upto_key else b""  # the head that it has
         self._crc = snapshots.request_checksum(request)
 
-    def chunks(self, chunk_bytes: int) -> Iterator[tuple[control_pb2.SnapshotChunk, int, int]]:
+    def chunks(
+        self, chunk_records: int, chunk_bytes: int
+    ) -> Iterator[tuple[control_pb2.SnapshotChunk, int, int]]:
         """Yield chunks of the present snapshot, each with its bytes and those that the rate limit counts.
 
         It blocks on the disk. A step that raises changes nothing, so another call goes on from there.
@@ -169,7 +185,7 @@ class _Answer:
         theirs = {known[at : at + FINGERPRINT_SIZE]: n for n, at in enumerate(places)}
         ranges = state_ranges(held.replica.group_id, held.capture.state)
         left = between(ranges, self._after, self._upto)
-        ahead = slices(held.snapshot, left, CHUNK_RECORDS, chunk_bytes) if left else iter(())
+        ahead = slices(held.snapshot, left, chunk_records, chunk_bytes) if left else iter(())
         while not self.is_done:
             changes, rest = self._read_changes(between(ranges, b"", self._after))
             # Even an empty chunk goes out, so that the receiver does not take us for silent.
@@ -237,8 +253,10 @@ class SnapshotSender:
         environment: Environment,
         rate_bytes: int = RATE_BYTES,
         cipher: DiskCipher = PLAIN,
+        jobs: Scheduler = UNPACED,
+        is_up: Callable[[str], bool] = lambda node_id: False,
     ) -> None:
-        """Create. `rate_bytes` per second, over all streams; 0: no limit."""
+        """Create. `rate_bytes` per second, over all streams; 0: no limit. `is_up` is for `is_move`."""
         self.sent = 0
         self.continued = 0
         self.renewed = 0
@@ -250,7 +268,8 @@ class SnapshotSender:
         self._bucket = rate_limit(rate_bytes)
         by_rate = rate_bytes // CHUNKS_PER_S_MIN if rate_bytes else CHUNK_BYTES
         self._chunk_bytes = min(CHUNK_BYTES, max(by_rate, CHUNK_BYTES_MIN))
-        self._reads = PacedReads()
+        self._jobs, self._is_up = jobs, is_up
+        self._moves, self._rebuilds = PacedReads(jobs), PacedReads(jobs)
         self._held: dict[bytes, HeldSnapshot] = {}
 
     @property
@@ -306,7 +325,7 @@ class SnapshotSender:
             if _wants_renewal(held, request, answer):
                 self._renew(held, answer)
             try:
-                async for chunk, size, limited in self._reads.run(answer.chunks(self._chunk_bytes)):
+                async for chunk, size, limited in self._chunks(held, answer):
                     await asyncio.sleep(self._bucket.take(limited, self._environment.now()))
                     _check_reader(held, request)
                     self.bytes_sent += size
@@ -322,6 +341,16 @@ class SnapshotSender:
             except SnapshotExpired:
                 _check_reader(held, request)
         held.is_awaited = bool(request.upto_key) and not held.is_sent
+
+    def _chunks(
+        self, held: HeldSnapshot, answer: _Answer
+    ) -> AsyncIterator[tuple[control_pb2.SnapshotChunk, int, int]]:
+        if not is_move(held.replica.configuration, self._is_up):
+            chunks = answer.chunks(CHUNK_RECORDS, self._chunk_bytes)
+            return self._rebuilds.run(chunks, comes_first=True)
+        records = self._jobs.step_size(SHORT_CHUNK_RECORDS, CHUNK_RECORDS)
+        size = self._jobs.step_size(SHORT_CHUNK_BYTES, self._chunk_bytes)
+        return self._moves.run(answer.chunks(records, size))
 
     def release_all_of(self, replica: Replica) -> None:
         """Release the snapshots of a replica that has closed. They would pin the space of its deleted data."""

@@ -5,6 +5,7 @@ needs any more. `exports/`, `imports/` and `bulk_puts/` have the jobs that use c
 the calls that read a table's past. `strong_tables/` has a region's part in backups of the stretch cluster.
 `erasures/` keeps erased items out of what is read and of new backups.
 `loads.py` writes a job's items, several `key_ranges.py` at once. The formats are in `runtime/archive/`.
+`reading_pace.py` has reading give way to clients.
 `shared_bases.py` lets scheduled backups of an unchanged table share their objects.
 Read `reconciler.py` first, then `cuts.py`.
 """

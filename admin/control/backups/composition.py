@@ -16,6 +16,7 @@ from admin.control.backups.long_steps import LongSteps
 from admin.control.backups.old_records import OldRecords
 from admin.control.backups.past.moments import Moments
 from admin.control.backups.publisher import Publisher
+from admin.control.backups.reading_pace import ReadingPace
 from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
 from admin.control.backups.restore_jobs import RestoreJobs
 from admin.control.backups.store_prefix import StorePrefix
@@ -37,6 +38,7 @@ class Backups(Feature):
         deletes: Deletes objects from the store.
         publisher: Reads back what partitions archive, and writes their progress.
         reconciler: Keeps archives going.
+        pace: Has reading give way to clients.
         cuts: Reads moments.
         erasures: Keeps the records of erasures in the store.
         holders: Lists what still holds erased items.
@@ -75,7 +77,8 @@ class Backups(Feature):
             interval_s,
             platform.registry,
         )
-        self.cuts = Cuts(catalog.view, self.reconciler, prefix, wall_clock)
+        self.pace = ReadingPace(client, platform.now, platform.process_cpu_seconds)
+        self.cuts = Cuts(catalog.view, self.reconciler, prefix, wall_clock, self.pace)
         self.erasures = ErasureRecords(catalog, prefix)
         self.holders = Holders(catalog.view, self.cuts, prefix, wall_clock)
         self.moments = Moments(catalog, self.reconciler, survey, platform.now, wall_clock)
@@ -116,6 +119,7 @@ class Backups(Feature):
             catalog,
             self.loads,
             steps,
+            self.pace,
             ErrorLists(prefix),
             platform,
             region=region,

@@ -10,6 +10,7 @@ from typing import Final, NoReturn
 import msgspec
 
 from admin.control.backups.key_ranges import KeyRange
+from admin.control.backups.reading_pace import ReadingPace
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import Waits
@@ -91,6 +92,7 @@ class Cuts:
         reconciler: ArchiveReconciler,
         prefix: StorePrefix,
         wall_clock: Callable[[], float],
+        pace: ReadingPace,
         *,
         knows_erasures: bool = True,
     ) -> None:
@@ -100,6 +102,7 @@ class Cuts:
         self._reconciler = reconciler
         self._prefix = prefix
         self._wall_clock = wall_clock
+        self._pace = pace
         self._records = RecordReader()
         self._chosen: dict[tuple[int, int], int] = {}  # "the latest", by table and time of asking
 
@@ -455,10 +458,15 @@ class Cuts:
             if on_loss is not None and loss not in plan.losses:
                 on_loss(loss)
 
+        async def pause(objects: int, size_bytes: int) -> None:
+            await self._pace.give_way()
+            if throttle is not None:
+                await throttle(objects, size_bytes)
+
         if on_loss is not None:
             for loss in plan.losses:
                 on_loss(loss)
-        return PlanReader(self._prefix.store, plan, tell, throttle, ranges)
+        return PlanReader(self._prefix.store, plan, tell, pause, ranges)
 
 
 async def sorted_out(

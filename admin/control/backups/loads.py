@@ -46,14 +46,15 @@ from runtime.cluster.client import ClusterClient
 from runtime.cluster.key_gate import key_refusal
 from runtime.cluster.table_rules import local_index_rules
 
-WRITE_ACTIONS_MAX: Final = 200
-LOAD_ACTIONS_MAX: Final = 1000
+WRITE_ACTIONS_MAX: Final = 50
+LOAD_ACTIONS_MAX: Final = 125
 """Maximum puts of one write into a new table without indexes. Its leader does not evaluate each."""
-WRITE_BYTES_MAX: Final = 512 << 10
+WRITE_BYTES_MAX: Final = 64 << 10
+"""A write is one step of its leader's scheduler. Without clients, many share a log entry."""
 WRITE_OLD_ITEMS_MAX: Final = 16
 """Maximum actions of one write that return the item if their condition fails. The answer must fit a frame."""
-WRITES_AT_ONCE: Final = 2
-"""Maximum concurrent writes of one call. Clients of other tables wait behind them, a few milliseconds for each."""
+WRITES_AT_ONCE: Final = 16
+"""Maximum concurrent writes of one call."""
 FURTHER_RANGES_MAX: Final = 3
 """Maximum ranges that all jobs together write beside the one that each may. Each has two pages in memory, and what
 its reader sorts.

@@ -69,6 +69,7 @@ class EmptyCluster:
             tables.reconciler,
             prefix,
             context.wall_clock,
+            tables.pace,
             knows_erasures=False,
         )
 

@@ -145,6 +145,8 @@ class Copier:
             return
         taken = _Round(self._target_key)
         progress = await self._take_changes(taken, progress, reports)
+        # A copy that gave way to the clients whose writes it follows could fall behind for good.
+        catches_up = progress.scan_from is None or 2 * taken.size_bytes >= ROUND_BYTES
         progress = await self._take_pages(taken, progress)
         tokens = [
             Action(CHECK, self._target_key(each.primary[KEYSPACE_SIZE:]), each.token + each.digest)
@@ -153,7 +155,8 @@ class Copier:
             if not (self.translates and self._source.secret)  # `primary` is only a key
         ]
         versions = taken.versions if self._has_versions else None
-        await self._target.write([*taken.actions.values(), *tokens], self._next_batch(), versions)
+        actions = [*taken.actions.values(), *tokens]
+        await self._target.write(actions, self._next_batch(), versions, catches_up=catches_up)
         self._token_cursors = {group: each.token_cursor for group, each in reports.items()}
         self.progress, self.reports = progress, reports
 

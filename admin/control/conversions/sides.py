@@ -46,9 +46,11 @@ WRITES_AT_ONCE: Final = 32
 PAGE_ITEMS: Final = 1_000
 PAGE_BYTES: Final = 512 << 10
 """A page of this size takes the admin some ten milliseconds to decode."""
-WRITE_ACTIONS_MAX: Final = 250
-"""Maximum actions of a write. Other tables of the leader wait for its evaluation, a few milliseconds."""
-WRITE_BYTES_MAX: Final = 512 << 10
+WRITE_ACTIONS_MAX: Final = 50
+WRITE_BYTES_MAX: Final = 64 << 10
+"""A write is one step of its leader's scheduler. Without clients, many share a log entry."""
+ROUND_WRITES_AT_ONCE: Final = 256
+"""Maximum concurrent writes of a round that catches up: all of them, since a round trip may be long."""
 
 _AnswerT = TypeVar("_AnswerT", bound=Answer)
 
@@ -218,14 +220,23 @@ class Side:
         actions: Sequence[Action],
         batch: FeedBatch,
         versions: Mapping[bytes, Version] | None = None,
+        *,
+        catches_up: bool = False,
     ) -> None:
-        """Write one round's actions, and return when all of them are done. `versions` are by the actions' keys."""
+        """Write one round's actions, and return when all of them are done. `versions` are by the actions' keys.
+
+        Unless the round `catches_up` with clients' writes, it gives way to clients.
+        """
         left = sorted(actions, key=lambda action: action.key)
         for pause_s in RETRY_S:
             writes = list(self._writes(await self._rows(), left, batch))
             if versions is not None:
                 writes = [_with_versions(each, versions) for each in writes]
-            failed = await self._send(writes, pause_s)
+            if catches_up:
+                writes = [msgspec.structs.replace(each, catches_up=True) for each in writes]
+            failed = await self._send(
+                writes, pause_s, ROUND_WRITES_AT_ONCE if catches_up else WRITES_AT_ONCE
+            )
             if not failed:
                 return
             left = [action for write in failed for action in write.actions]

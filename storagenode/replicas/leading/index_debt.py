@@ -48,7 +48,6 @@ class IndexDebt:
         """Begin at this position. What the indexes lack up to there is deferred."""
         self._environment = environment
         self._ask: Callable[[], int] | None = None
-        self._on_hold: Callable[[], None] = lambda: None
         self._lag_s = LAG_S
         self._confirmed = self._newest = position
         self._asked_at = environment.now()
@@ -56,11 +55,9 @@ class IndexDebt:
         self._is_polling = False
         self._held: list[_Held] = []
 
-    def follow(
-        self, confirmed: Callable[[], int], on_hold: Callable[[], None], round_trip_s: float
-    ) -> None:
+    def follow(self, confirmed: Callable[[], int], round_trip_s: float) -> None:
         """Let answers wait from now on. `confirmed` returns how far all indexes are that are waited for."""
-        self._ask, self._on_hold = confirmed, on_hold
+        self._ask = confirmed
         self._lag_s = LAG_S + ROUND_TRIPS * round_trip_s
 
     def is_owed(self, position: int, indexed: int) -> bool:
@@ -77,7 +74,6 @@ class IndexDebt:
         """Call `send` once the indexes are near `position`, but halfway to `deadline` at the latest."""
         now = self._environment.now()
         self._held.append(_Held(position, now + min((deadline - now) / 2, HOLD_S_MAX), send))
-        self._on_hold()
         self._poll_soon()
 
     def release(self) -> None:

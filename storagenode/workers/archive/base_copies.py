@@ -26,6 +26,7 @@ from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.archive_messages import Archived
 from runtime.archive.formats import Base, BaseName, Part, PartEntry, part_digest
+from runtime.jobs.scheduler import Scheduler
 from storagenode.engines.bulk_reads import PacedReads, slices
 from storagenode.engines.engine import DATA, Snapshot, SnapshotExpired, data_range
 from storagenode.replicas.replica import Replica
@@ -84,6 +85,7 @@ class BaseCopies:
         uploads: Uploads,
         now: Callable[[], float],
         rate_bytes: int,
+        jobs: Scheduler,
     ) -> None:
         """Create a node's maker of base copies.
 
@@ -92,13 +94,14 @@ class BaseCopies:
             uploads: Writes to the store.
             now: Monotonic seconds.
             rate_bytes: Per second, of all copies together; 0: no limit.
+            jobs: Grants the steps of reading.
         """
         self._snapshot = snapshot
         self._uploads = uploads
         self._now = now
         self._bucket = TokenBucket(rate_bytes, PART_BYTES)
         self._turns = asyncio.Semaphore(COPIES_MAX)
-        self._reads = PacedReads()
+        self._reads = PacedReads(jobs)
         self._copies: list[_Copy] = []
 
     def progress(self) -> dict[int, tuple[int, int]]:

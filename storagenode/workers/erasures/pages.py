@@ -22,9 +22,11 @@ from proto.wire.feed_messages import CAUSE_ERASURE, TableRules
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, Action, Message, Write, Written, WrongPartition
 from proto.wire.region_messages import Version
+from runtime.jobs.scheduler import Turn
 from storagenode.engines.engine import DATA, Engine, Range, data_range
 from storagenode.feed.consumers import Consumer
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
+from storagenode.replicas.job_writes import JobWrites
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.versions import expiry_version, region_numbers
@@ -37,7 +39,7 @@ PAGE_BYTES: Final = 512 << 10
 PAGE_S: Final = 0.003
 """A page ends at any of these limits. It is read in one turn of the event loop."""
 DELETES_MAX: Final = 128
-"""Maximum deletions of a page. Clients' writes can wait behind them."""
+"""Maximum deletions of a page."""
 ANSWER_TIMEOUT_S: Final = 3.0
 
 
@@ -60,11 +62,13 @@ class ErasurePages:
         spawn: Callable[[Awaitable[None]], object],
         feeder: IndexFeeder,
         sender: RegionSender,
+        job_writes: JobWrites,
         now: Callable[[], float],
     ) -> None:
         """Create the answerer of one node. `flush` brings what is applied into the engine."""
         self._engine, self._flush, self._spawn = engine, flush, spawn
         self._feeder, self._sender, self._now = feeder, sender, now
+        self._job_writes = job_writes
 
     def answer(self, replica: Replica, link: Link, request: AskErasure) -> None:
         """Answer once this replica is sure to lead: a deposed leader could lack items."""
@@ -79,15 +83,17 @@ class ErasurePages:
 
     async def _answer(self, replica: Replica, link: Link, request: AskErasure) -> None:
         answer: Message | None = None
+        # A question without a start reads nothing.
+        turn = await self._engine.budget.jobs.turn() if request.start else Turn()
         try:
-            answer = await self._page(replica, request)
+            answer = await self._page(replica, request, turn)
         except UNREADABLE as error:
             if isinstance(error, DAMAGE):
                 replica.fail(error)
         link.send(answer or replica.status.refusal(request.id))
 
-    async def _page(self, replica: Replica, request: AskErasure) -> Message | None:
-        """Return the answer; None if this replica cannot give one now."""
+    async def _page(self, replica: Replica, request: AskErasure, turn: Turn) -> Message | None:
+        """Return the answer; None if this replica cannot give one now. The turn ends with the reading."""
         rules = replica.feed.rules
         if (
             0 if rules is None else rules.version
@@ -102,6 +108,7 @@ class ErasurePages:
                 replica.deciding.follow(cut_us)
         self._flush()
         found = self._read(replica, request) if request.start else _Found(b"", [])
+        turn.end()
         if request.deletes and found.erased:
             if rules is None or not set(request.rules) <= set(rules.erasures):
                 return None
@@ -201,7 +208,7 @@ class ErasurePages:
                 CAUSE_ERASURE,
                 versions=versions,
             )
-            replica.on_write(link, write)
+            self._job_writes.take_own(replica, link, write)
         with suppress(TimeoutError):
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 for _ in keys:

@@ -42,6 +42,7 @@ from storagenode.engines.engine import (
 )
 from storagenode.feed.recording import stored_expiry
 from storagenode.node import Node
+from storagenode.replicas.job_writes import JobWrites
 from storagenode.replicas.leading.feed import ExpiryPage
 from storagenode.replicas.leftovers import Leftovers
 from storagenode.replicas.replica import Replica
@@ -60,7 +61,7 @@ SMALL_BATCHES: Final = 4
 SMALL_ITEM_BYTES: Final = 8 << 10
 """Where the mean item is no larger, so many batches are queued at once: a log entry costs as much as one batch.
 
-The leader still makes short entries of them while other tables are written (`replicas.write_turns`).
+Beside clients they still enter the log a few at a time (`replicas.job_writes`).
 """
 QUEUED_S: Final = 0.05
 """For each such time that deletions have waited in the leader's queue, one more batch is queued at once.
@@ -76,10 +77,10 @@ LOOKUP_BYTES: Final = 1 << 20
 """Maximum items, and about their bytes, in one lookup. The other region reads them all at once."""
 READ_KEYS: Final = 32
 """Items that are read for a lookup in one turn of the event loop."""
-REST_S_MAX: Final = 0.1
-"""Maximum pause after a full batch of deletions. Below it, the pause is as long as the batch took."""
 PAGE_ITEMS: Final = 300
 PAGE_BYTES: Final = 512 << 10
+SHORT_PAGE_ITEMS: Final = 75
+"""The items of a page while jobs give way to clients."""
 PAGES_PER_ROUND_MAX: Final = 150
 FORGET_KEYS: Final = 500
 """Notes of earlier generations that one step deletes."""
@@ -144,6 +145,7 @@ class Expirer:
         environment: Environment,
         wall_clock: Callable[[], float],
         other_regions: OtherRegions,
+        job_writes: JobWrites,
         interval_s: float = INTERVAL_S,
         on_deleted: Callable[[int, int], None] = lambda table_id, count: None,
     ) -> None:
@@ -155,6 +157,7 @@ class Expirer:
             environment: Clock and chance.
             wall_clock: The cluster's time in Unix seconds; 0 while deletions are paused, so that nothing is due.
             other_regions: Says what may expire in a global table.
+            job_writes: Where deletions wait for their turn.
             interval_s: How often to look.
             on_deleted: Called with a table's id and the number of its items that were just deleted.
         """
@@ -167,7 +170,10 @@ class Expirer:
         self._interval_s = interval_s
         self._looking = asyncio.Lock()
         self._shared: dict[GroupId, _Shared] = {}
-        self._agenda = Agenda(node, lambda group: self._shared.pop(group, None))
+        self._job_writes = job_writes
+        self._cut_short: dict[GroupId, int] = {}  # items at the start of a round that met its limit
+        self._overtaken: set[GroupId] = set()
+        self._agenda = Agenda(node, self._forget)
         self._old_notes = Leftovers(engine, FORGET_KEYS)
         self._node = node
         self._looked_at = -inf
@@ -232,6 +238,7 @@ class Expirer:
     async def _expire_regional(self, replica: Replica, rules: TableRules) -> bool:
         """Delete a round's due items of a table without replicas; return whether that stopped at its limit."""
         left, after, count = DELETES_PER_ROUND_MAX, b"", _batch_size(replica, 0)
+        items = self._begin_round(replica)
         while left > 0 and replica.status.is_leading:
             began = self._environment.now()
             notes = await self._due(replica, after, min(left, count), inf)
@@ -244,14 +251,27 @@ class Expirer:
             ):
                 break
             if len(notes) == count:
-                count = await self._rest(replica, began)
+                count = _batch_size(replica, self._environment.now() - began)
+        if left <= 0:
+            self._cut_short[replica.group_id] = items
         return left <= 0
 
-    async def _rest(self, replica: Replica, began: float) -> int:
-        """Pause after a full batch of deletions, and return the size of the next."""
-        took_s = self._environment.now() - began
-        await asyncio.sleep(min(took_s, REST_S_MAX))
-        return _batch_size(replica, took_s)
+    def _begin_round(self, replica: Replica) -> int:
+        """Decide whether a round gives way to clients, and return the partition's count of items.
+
+        It does not once clients add items faster than they are deleted: the expired ones would pile up for ever.
+        """
+        group, count = replica.group_id, replica.item_count
+        if count >= self._cut_short.pop(group, inf):
+            self._overtaken.add(group)
+        else:
+            self._overtaken.discard(group)
+        return count
+
+    def _forget(self, group: GroupId) -> None:
+        self._shared.pop(group, None)
+        self._cut_short.pop(group, None)
+        self._overtaken.discard(group)
 
     # --- global tables ---
 
@@ -310,6 +330,7 @@ class Expirer:
         )
         left, after, is_all_ours = DELETES_PER_ROUND_MAX, shared.after, True
         shared.turns.begin()
+        items = self._begin_round(replica)
         while left > 0:
             async with working:
                 due, after = await self._read_due(
@@ -336,6 +357,7 @@ class Expirer:
             is_all_ours &= len(ours) == len(keys)
             if is_all_ours:
                 shared.after = after
+        self._cut_short[replica.group_id] = items
         return True
 
     async def _read_due(
@@ -375,7 +397,7 @@ class Expirer:
             if not await self._delete(replica, rules, batch, upto_s):
                 return
             if len(batch) == count:
-                count = await self._rest(replica, began)
+                count = _batch_size(replica, self._environment.now() - began)
 
     # --- deleting ---
 
@@ -453,19 +475,20 @@ class Expirer:
             action = Action(
                 DELETE, key, b"{}", condition=_STILL_EXPIRED, names=names, values=values
             )
-            replica.on_write(
-                link,
-                Write(
-                    number,
-                    replica.group_id,
-                    b"",  # nobody repeats it, so no replica need remember it
-                    [action],
-                    int(ANSWER_TIMEOUT_S * 1000),
-                    rules.local_indexes,
-                    CAUSE_EXPIRY,
-                    versions=versions,
-                ),
+            write = Write(
+                number,
+                replica.group_id,
+                b"",  # nobody repeats it, so no replica need remember it
+                [action],
+                int(ANSWER_TIMEOUT_S * 1000),
+                rules.local_indexes,
+                CAUSE_EXPIRY,
+                versions=versions,
             )
+            if replica.group_id in self._overtaken:
+                replica.on_write(link, write)
+            else:
+                self._job_writes.take_own(replica, link, write)
         try:
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 await answers.done
@@ -481,11 +504,14 @@ class Expirer:
 
     async def _prepare(self, replica: Replica, attribute: str) -> None:
         """Create expiry entries for a few pages of the items that predate time to live."""
+        generation = replica.feed.expiry_generation
         for _ in range(PAGES_PER_ROUND_MAX):
-            feed = replica.feed
-            if feed.expiry_prepared == BACKFILL_DONE or not replica.status.is_leading:
+            if replica.feed.expiry_prepared == BACKFILL_DONE:
                 return
-            page = self._page(replica, attribute)
+            async with self._engine.budget.jobs.step():
+                if replica.feed.expiry_generation != generation or not replica.status.is_leading:
+                    return
+                page = self._page(replica, attribute)
             async with self._engine.read_ahead([DATA + key for key in page.keys]):
                 replica.prepare_expiries(page)
                 until = self._environment.now() + ANSWER_TIMEOUT_S
@@ -504,6 +530,7 @@ class Expirer:
         after = feed.expiry_prepared
         keys: list[bytes] = []
         items = size = 0
+        items_max = self._engine.budget.jobs.step_size(SHORT_PAGE_ITEMS, PAGE_ITEMS)
         cursor = self._engine.walk(DATA + after + b"\0" if after else start, end)
         try:
             for found, record in cursor:
@@ -518,7 +545,7 @@ class Expirer:
                 size += len(record)
                 if stored_expiry(body, attribute):
                     keys.append(upto)
-                if items >= PAGE_ITEMS or size >= PAGE_BYTES:
+                if items >= items_max or size >= PAGE_BYTES:
                     return ExpiryPage(feed.expiry_generation, after, upto, keys)
         finally:
             cursor.close()

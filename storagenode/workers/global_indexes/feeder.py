@@ -298,8 +298,7 @@ class _Source:
         rules, view = self.replica.feed.rules, self.feeder.client.view
         assert rules is not None
         assert self.replica.leadership is not None
-        debt, feeder = self.replica.leadership.debt, self.feeder
-        debt.follow(self.confirmed, feeder.reader.yield_to_clients, feeder.round_trip_s)
+        self.replica.leadership.debt.follow(self.confirmed, self.feeder.round_trip_s)
         wanted: dict[tuple[int, int], Target] = {}
         for rule in rules.global_indexes:
             if not view.has_whole(self.replica.table_id, rule.number):
@@ -382,6 +381,7 @@ class Target:
         self._failures = 0
         self._waits = False  # for a retry
         self._must_advance = False
+        self._has_changes = False  # the last batch, beside a backfill's pages
         self._trimmed_when_asked = 0
         self._is_stranded = False  # it needs changes that are trimmed, and that was logged
         self._told: set[int] = set()  # children of the source that were announced to the target
@@ -561,6 +561,7 @@ class Target:
             if len(changes) >= BATCH_RECORDS_MAX or batch.size >= BATCH_BYTES_MAX:
                 break
         upto, progress, key = after + len(changes), self.progress, self.progress.key
+        self._has_changes = bool(len(batch))
         if self.needs_items:
             backfill = self._source.backfill(self.rule)
             pages = backfill.pages_for(self)
@@ -634,6 +635,7 @@ class Target:
             # During a backfill the index lacks entries that the table's items had.
             growth=None if entries is None or self.needs_items else entries.growth,
             is_repair=entries is not None and bool(self._repairing),
+            catches_up=self._has_changes,
         )
 
         def answered(answer: Answer) -> None:

@@ -12,9 +12,8 @@ from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.regions.entries import PAGE_BYTES
 
 SCHEDULED_SHARE: Final = 0.02
-"""The share of a node's time that scheduled passes may spend on reading."""
-REQUESTED_SHARE: Final = 0.25
-"""The same for the passes of a new epoch, for which somebody may be waiting."""
+"""The share of a node's time that scheduled passes may spend on reading. Other passes, for which somebody may be
+waiting, only give way to clients."""
 BURST_S: Final = 0.1
 """The time of reading that needs no rest on a node that has not read for long."""
 PAGE_S_MAX: Final = 0.25
@@ -36,15 +35,13 @@ class Pace:
         self.now = now
         self.read_s = 0.0
         self._scheduled = TokenBucket(SCHEDULED_SHARE, BURST_S)
-        self._requested = TokenBucket(REQUESTED_SHARE, BURST_S)
         self._copied = TokenBucket(copy_rate_bytes, PAGE_BYTES)
 
     def after_reading(self, began: float, is_scheduled: bool) -> float:
         """Return the rest for reading a page from `began` until now."""
         now = self.now()
         self.read_s += now - began
-        bucket = self._scheduled if is_scheduled else self._requested
-        return bucket.take(min(now - began, PAGE_S_MAX), now)
+        return self._scheduled.take(min(now - began, PAGE_S_MAX), now) if is_scheduled else 0.0
 
     def after_copying(self, versions: Iterable[ItemVersion]) -> float:
         """Return the rest for giving or taking versions."""

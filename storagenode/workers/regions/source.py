@@ -16,7 +16,8 @@ from proto.wire.link import Link
 from proto.wire.messages import Answer, Refused, WrongPartition
 from proto.wire.region_messages import NOT_WHOLE, AskRepair, Entry, RepairPage, RepairRule, Repairs
 from runtime.cluster.item_versions import TableKeys
-from storagenode.engines.engine import View
+from runtime.jobs.scheduler import Turn
+from storagenode.engines.engine import Engine
 from storagenode.replicas.failures import RequestFailures
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
@@ -37,7 +38,7 @@ class RepairSource:
     """Answers pulls for the partitions that are led here."""
 
     def __init__(
-        self, engine: View, flush: Callable[[], None], pace: Pace, failures: RequestFailures
+        self, engine: Engine, flush: Callable[[], None], pace: Pace, failures: RequestFailures
     ) -> None:
         """Create a node's source; `flush` brings what is applied into the engine."""
         self._engine = engine
@@ -47,9 +48,15 @@ class RepairSource:
 
     def answer(self, replica: Replica, link: Link, request: AskRepair) -> None:
         """Answer as a strong read does: a deposed leader would vouch for items that are out of date."""
-        replica.confirm_leadership(partial(self._confirmed, replica, link, request))
 
-    def _confirmed(self, replica: Replica, link: Link, request: AskRepair, has_led: bool) -> None:
+        def confirmed(has_led: bool) -> None:
+            self._engine.budget.jobs.ask(partial(self._in_turn, replica, link, request, has_led))
+
+        replica.confirm_leadership(confirmed)
+
+    def _in_turn(
+        self, replica: Replica, link: Link, request: AskRepair, has_led: bool, turn: Turn
+    ) -> None:
         if not (has_led and replica.status.serves):
             link.send(replica.status.refusal(request.id))
             return
@@ -59,6 +66,7 @@ class RepairSource:
         except Exception as error:  # noqa: BLE001  # it must not reach the reads that share the barrier
             answer = self._failures.answer(replica, request, error)
         link.send(answer)
+        turn.end()
 
     def _answer(self, replica: Replica, request: AskRepair) -> Answer:
         began, keys = self._pace.now(), TableKeys(replica.table_id)

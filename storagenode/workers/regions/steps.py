@@ -32,10 +32,11 @@ from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailab
 from proto.wire.region_messages import OLD_ITEMS, TOO_OLD, Entry, PeerRule, RepairRule, Repairs
 from runtime.cluster.copies import APART_REASON
 from runtime.cluster.item_versions import TableKeys
-from storagenode.engines.engine import View
+from storagenode.engines.engine import Engine
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.repair_state import with_floor
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
+from storagenode.replicas.job_writes import STEP_ACTIONS
 from storagenode.replicas.leading.versions import PulledWrite, region_of
 from storagenode.replicas.replica import Replica
 from storagenode.workers.local_link import LocalLink
@@ -81,7 +82,7 @@ class Shared:
         link_bytes: The bytes of all answered requests, and of their answers.
     """
 
-    engine: View
+    engine: Engine
     flush: Callable[[], None]
     peers: RegionChannels
     pace: Pace
@@ -177,7 +178,7 @@ class Step:
         shared, replica = self._shared, self._replica
         ranges: list[_Range] = []
         for _ in range(STEP_PAGES):
-            async with shared.reading:
+            async with shared.reading, shared.engine.budget.jobs.step():
                 await asyncio.sleep(0)
                 self._check()
                 if start >= replica.end:
@@ -246,7 +247,7 @@ class Step:
             raise Blocked("the source has answered for other keys")
         if response.versions:
             self._owe(self._shared.pace.after_copying(response.versions))
-            await self._write(response.versions)
+            await self._write_in_steps(response.versions)
         return upto
 
     def _unswept_rules(self) -> list[ErasureRule]:
@@ -306,6 +307,14 @@ class Step:
         repairs = self._replica.feed.repairs
         if with_floor(repairs, self._rule, source_fresh_us) is not repairs:
             await store(self._replica, lambda now, rule: with_floor(now, rule, source_fresh_us))
+
+    async def _write_in_steps(self, versions: Sequence[ItemVersion]) -> None:
+        jobs = self._shared.engine.budget.jobs
+        while versions:
+            async with jobs.step():
+                count = jobs.step_size(STEP_ACTIONS, len(versions))
+                await self._write(versions[:count])
+            versions = versions[count:]
 
     async def _write(self, versions: Sequence[ItemVersion]) -> None:
         match await self._try_write(versions):

@@ -30,6 +30,18 @@ NOT_LISTED = {
         "router.admission.flows.LARGE_WINDOW",
     ),
     "It decides only which sizes a metric reports.": ("storagenode.replicas.indexing.LARGE_SHARE",),
+    "They are the size of a job's step beside clients, and select no other code.": (
+        "storagenode.encryption.conversion.SHORT_STEP_BYTES",
+        "storagenode.encryption.conversion.SHORT_STEP_RECORDS",
+        "storagenode.engines.blobs.mover.SHORT_STEP_BYTES",
+        "storagenode.engines.blobs.mover.SHORT_STEP_KEYS",
+        "storagenode.engines.bulk_writes.SHORT_STEP_KEYS",
+        "storagenode.snapshots.snapshot_sending.SHORT_CHUNK_BYTES",
+        "storagenode.snapshots.snapshot_sending.SHORT_CHUNK_RECORDS",
+        "storagenode.workers.expiry.expirer.SHORT_PAGE_ITEMS",
+        "storagenode.workers.global_indexes.backfill.SHORT_PAGE_BYTES",
+        "storagenode.workers.global_indexes.backfill.SHORT_PAGE_ITEMS",
+    ),
     "They decide when, or how fast, work in the background is done.": (
         "router.services.dax.REMOVED_TOGETHER",
         "storagenode.engines.blobs.mover.FREE_BYTES_MIN",

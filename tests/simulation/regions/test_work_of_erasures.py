@@ -15,6 +15,8 @@ from catalog.erasures.rows import ProgressRow
 from datamodel.items import erased_keys
 from datamodel.items.key_encoding import collection_start
 from proto.admin_pb2 import DescribeErasuresRequest
+from runtime.jobs.pacing import Pacing
+from runtime.jobs.scheduler import Scheduler
 from storagenode.workers.erasures import pages
 from storagenode.workers.erasures.purges import Purges
 from tests.simulation.clusters.copies import call, contents, put
@@ -320,3 +322,22 @@ def test_the_disks_of_every_region_are_rewritten_although_the_table_has_gone(pur
         assert len(purges) == len(scene.a.nodes) + len(scene.b.nodes)
 
     play(script, 0, letters="ab")
+
+
+@pytest.mark.parametrize("has_clients", [False, True])
+def test_pages_and_their_deletions_take_turns_only_beside_clients(monkeypatch, has_clients):
+    asked, grant = set(), Scheduler._grant
+
+    def granted(scheduler, begin):
+        asked.add(begin.__qualname__.partition(".")[0])
+        grant(scheduler, begin)
+
+    def script(scene):
+        monkeypatch.setattr(Pacing, "gives_way", lambda *_: has_clients)
+        monkeypatch.setattr(Scheduler, "_grant", granted)
+        erase(scene, "own", prefixes=["other-2"])
+        await_all(scene, "is_settled")
+        assert sorted(contents(scene.a, "own")) == sorted(e for e in OTHERS if "-2" not in e)
+
+    in_one_table(script)
+    assert asked == ({"Scheduler", "JobWrites"} if has_clients else set())

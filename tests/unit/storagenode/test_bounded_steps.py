@@ -5,6 +5,7 @@ import threading
 from types import SimpleNamespace
 
 from proto.wire.feed_messages import StreamRule, TableRules
+from runtime.jobs.scheduler import UNPACED
 from storagenode.attention.changes import Changes
 from storagenode.engines.bulk_reads import PacedReads
 from storagenode.engines.bulk_writes import write_paced
@@ -59,7 +60,7 @@ def test_bulk_work_of_a_node_reads_in_a_thread_and_writes_one_step_in_a_turn():
 
 
 def test_bulk_reads_run_in_a_thread_and_one_step_at_a_time():
-    reads, events, readers = PacedReads(), [], set()
+    reads, events, readers = PacedReads(UNPACED), [], set()
 
     def steps():
         for number in range(3):

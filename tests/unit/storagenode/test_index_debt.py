@@ -14,7 +14,7 @@ class Partition:
         self.time, self.timers, self.answered = 0.0, [], []
         self.position, self.confirmed = position, 0
         self.debt = IndexDebt(self, position)
-        self.debt.follow(lambda: self.confirmed, lambda: None, round_trip_s)
+        self.debt.follow(lambda: self.confirmed, round_trip_s)
 
     def now(self):
         return self.time

@@ -26,6 +26,7 @@ from admin.control.backups.imports.error_lists import ErrorLists, error_line
 from admin.control.backups.imports.items import Checked, check_entries, layout_of
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
+from admin.control.backups.reading_pace import ReadingPace
 from admin.control.backups.sorting import Sorter, next_round
 from admin.control.backups.sources import OBJECTS_MAX, Batch, read_batches, survey
 from admin.control.jobs import Waits
@@ -68,6 +69,7 @@ class ImportJobs:
         catalog: CatalogClient,
         loads: Loads,
         long_steps: LongSteps,
+        pace: ReadingPace,
         lists: ErrorLists,
         platform: Platform,
         *,
@@ -77,6 +79,7 @@ class ImportJobs:
         self._catalog = catalog
         self._loads = loads
         self._long_steps = long_steps
+        self._pace = pace
         self._lists = lists
         self._platform = platform
         self._account_id = account_id
@@ -167,6 +170,7 @@ class ImportJobs:
                     return await self._write(job, table, sorter, tally, Step.SETTLE)
                 tally.add(batch)
                 await asyncio.to_thread(sorter.add, batch.content.items)
+                await self._pace.give_way()
                 if sorter.is_full:
                     job = await self._write(job, table, sorter, tally, Step.FILL)
                     written_bytes += sorter.size_bytes

@@ -44,14 +44,14 @@ def _count_when_sent(self: Target, batch: FeedBatch, entries: Any) -> None:
 _SEND = Target._send
 
 
-def _read_old_pages(self: PageReader, replica: Replica, rule: Any, after: bytes) -> Page:
+def _read_old_pages(self: PageReader, replica: Replica, rule: Any, *limits: Any) -> Page:
     """A page of items as they were when the node's first backfill of the table began."""
     engine, states = self._engine, self.__dict__.setdefault("_old", {})
     if replica.table_id not in states:
         states[replica.table_id] = engine.snapshot()
     self._engine = states[replica.table_id]
     try:
-        return _READ(self, replica, rule, after)
+        return _READ(self, replica, rule, *limits)
     finally:
         self._engine = engine
 

@@ -90,10 +90,10 @@ def test_a_target_that_lacks_items_is_not_committed_but_compared_anew():
     with converting() as work:
         regions, write, lost = work.regions, Side.write, []
 
-        async def losing_one(side, actions, *rest):
+        async def losing_one(side, actions, *rest, **options):
             if not lost and actions:
                 lost.append(actions.pop())
-            await write(side, actions, *rest)
+            await write(side, actions, *rest, **options)
 
         with mock.patch.object(Side, "write", losing_one):
             regions.make_strong(TABLE, A, wait=False)
@@ -166,3 +166,18 @@ def test_items_expire_after_both_conversions_and_what_is_left_behind_is_closed()
         expires_after(regions.make_regional)
         work.check()
         assert regions.describe(TABLE, B) is None
+
+
+def test_a_copy_gives_way_while_it_scans_and_not_once_it_only_follows_clients():
+    with converting(40) as work:
+        regions, write, rounds = work.regions, Side.write, []
+
+        async def noting(side, *rest, catches_up=False):
+            rounds.append(catches_up)
+            await write(side, *rest, catches_up=catches_up)
+
+        work.begin()
+        with mock.patch.object(Side, "write", noting):
+            regions.make_strong(TABLE, A, wait=False)
+            regions.until(lambda: work.step() == Step.COMMIT)
+        assert (rounds[0], rounds[-1]) == (False, True)

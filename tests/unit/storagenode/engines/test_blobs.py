@@ -19,6 +19,7 @@ from storagenode.engines.engine import DATA, EngineDamage, Maintenance, WouldBlo
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.opening import open_engine
 from tests.support.blob_engine import EagerBlobEngine
+from tests.support.jobs import CountedTurns
 from tests.support.waiting import until
 
 ALL = (DATA, DATA + b"\xff")
@@ -75,6 +76,21 @@ def test_older_data_is_converted_and_garbage_gives_its_space_back(tmp_path, monk
     asyncio.run(run())
     with closing(EagerBlobEngine(tmp_path)) as again:
         assert list(again.iterate(*ALL)) == pairs[::3]
+
+
+@pytest.mark.parametrize("has_clients", [False, True])
+def test_a_conversion_takes_short_turns_only_beside_clients(tmp_path, monkeypatch, has_clients):
+    pairs = pairs_of(1000, 4000)
+    write_old_format(tmp_path, pairs)
+
+    async def run():
+        async with maintained(tmp_path, monkeypatch) as opened:
+            jobs = opened.budget.jobs = CountedTurns(has_clients=has_clients)
+            await until(lambda: opened.blob_figures().moved_bytes > 4_000_000)
+            return jobs.turns
+
+    turns = asyncio.run(run())
+    assert turns >= 4_000_000 / mover.SHORT_STEP_BYTES if has_clients else not turns
 
 
 @pytest.mark.parametrize("reason", ["small", "compression", "full disk"])

@@ -13,6 +13,7 @@ from catalog.regions import Replication, TableReplica
 from catalog.stored_rows import row_item
 from catalog.tables.table_descriptions import TimeToLive
 from proto import replication_pb2
+from storagenode.replicas.job_writes import JobWrites
 from storagenode.workers.expiry import expirer, other_regions
 from tests.unit.admin.harness import TABLE
 from tests.unit.storagenode.feed.test_tombstones import Member as Partition
@@ -77,7 +78,12 @@ class Expiring:
             self, environment.now, lambda: 1000, asyncio.ensure_future, 1
         )
         worker = expirer.Expirer(
-            partition.holder, partition.engine, environment, lambda: 1000, others
+            partition.holder,
+            partition.engine,
+            environment,
+            lambda: 1000,
+            others,
+            JobWrites(partition.engine.budget.jobs, environment.now),
         )
         for _ in range(6):
             looking = asyncio.ensure_future(worker.look())

@@ -18,16 +18,17 @@ from runtime.cluster.item_versions import NotReadable
 from runtime.cluster.proofs import proof_of
 from storagenode.engines.engine import DATA
 from storagenode.feed.feed_state import compared
+from storagenode.replicas.job_writes import STEP_ACTIONS
 from storagenode.workers.regions.entries import PAGE_BYTES, read_page
 from storagenode.workers.regions.pace import (
     BURST_S,
     PAGE_S_MAX,
-    REQUESTED_SHARE,
     SCHEDULED_SHARE,
     Pace,
 )
 from storagenode.workers.regions.puller import due_in_s
 from storagenode.workers.regions.steps import FINE_RANGE_ENTRIES
+from tests.support.jobs import CountedTurns
 from tests.support.repairing import ROUND_TRIP_S, Regions, in_virtual_time
 
 LARGE = "x" * 400_000
@@ -93,7 +94,7 @@ def test_scheduled_passes_are_spread_over_the_interval():
 def test_reading_is_paid_for_by_rests_and_a_request_inherits_no_debt(read_s, counted_s):
     pace, owed_s = Pace(lambda: read_s, 0), counted_s - BURST_S
     assert pace.after_reading(0.0, is_scheduled=True) == pytest.approx(owed_s / SCHEDULED_SHARE)
-    assert pace.after_reading(0.0, is_scheduled=False) == pytest.approx(owed_s / REQUESTED_SHARE)
+    assert pace.after_reading(0.0, is_scheduled=False) == 0
 
 
 @pytest.mark.parametrize("side", [0, 1])
@@ -105,12 +106,24 @@ async def test_either_sides_copy_rate_paces_a_fill(side):
     assert 8 < await regions.proven() < 13
 
 
+@pytest.mark.parametrize("has_clients", [False, True])
+@in_virtual_time
+async def test_both_sides_of_a_fill_take_turns_only_beside_clients(has_clients):
+    source, puller = regions = Regions(1, 1)
+    for region in regions:
+        region.engine.budget.jobs = CountedTurns(has_clients=has_clients)
+    source.fill(400)
+    await regions.proven()
+    assert bool(source.engine.budget.jobs.turns) == has_clients
+    assert (puller.engine.budget.jobs.turns >= 400 // STEP_ACTIONS) == has_clients
+
+
 @in_virtual_time
 async def test_a_small_partition_does_not_wait_for_the_debts_of_large_ones():
     a, b = regions = Regions(1, 1)
     a.fill(10)
     for region in [*regions] * 100:
-        region.pace.after_reading(-1000.0, is_scheduled=False)
+        region.pace.after_reading(-1000.0, is_scheduled=True)
     assert await regions.proven() < 3 * ROUND_TRIP_S
     b.write(1, "newer")
     assert await regions.repair() < 3 * ROUND_TRIP_S

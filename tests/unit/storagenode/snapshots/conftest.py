@@ -3,7 +3,6 @@
 import pytest
 
 from runtime import system
-from storagenode.engines import bulk_reads, bulk_writes
 from storagenode.snapshots import installing, snapshot_receiving, snapshot_sending, snapshots
 
 
@@ -13,7 +12,5 @@ def small_chunks(monkeypatch):
     monkeypatch.setattr(snapshot_receiving, "WINDOW_CHUNKS", 3)
     monkeypatch.setattr(installing, "BUFFER_BYTES", 0)
     monkeypatch.setattr(snapshots, "DELETE_BATCH_KEYS", 2)
-    monkeypatch.setattr(bulk_writes, "REST_S_MAX", 0)
-    monkeypatch.setattr(bulk_reads, "REST_S_MAX", 0)
     for name in ("sync_file", "sync_directory"):
         monkeypatch.setattr(system, name, lambda _: None)

@@ -13,7 +13,6 @@ from datamodel.items.stored_items import pack_record
 from proto import control_pb2
 from runtime.encryption import key_pairs
 from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
-from storagenode.engines import bulk_reads
 from storagenode.engines.engine import DATA, TOMBSTONES, expiry_key, token_key
 from storagenode.replicas.log_entries import AppliedState
 from storagenode.replicas.versions import tombstone_record
@@ -432,7 +431,6 @@ def test_streams_of_a_node_share_its_rate(monkeypatch):
         waits.append(delay)
 
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    monkeypatch.setattr(bulk_reads, "REST_FACTOR", 0)
     sender = sender_of(world, 1000)
 
     async def run():
