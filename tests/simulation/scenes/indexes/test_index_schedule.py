@@ -127,6 +127,8 @@ def test_a_comparison_ends_although_the_disks_lose_their_room(tmp_path, monkeypa
     monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", SCRUB_S)
     monkeypatch.setattr(comparing, "STEP_ENTRIES", 10)
     monkeypatch.setattr(comparing, "ENTRIES_PER_S", 200.0)
+    # One node may read both sides at that rate, for as long as a simulated stream may be silent.
+    monkeypatch.setattr(comparing, "SIGN_OF_LIFE", 100.0)
     with wrong_index(tmp_path) as (world, cluster):
         comparers = [comparer_of(node) for node in cluster.nodes]
         assert world.run(
