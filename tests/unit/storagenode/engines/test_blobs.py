@@ -199,6 +199,69 @@ def test_heavy_load_spares_the_newest_files_until_it_ends(
         assert asyncio.run(collect(2 + collector.QUIET_S)) == 4
 
 
+@pytest.mark.parametrize(("neighbour_writes", "collected"), [(369, 1), (371, 0)])
+def test_the_load_of_all_ranges_decides_how_much_garbage_stays_and_outlasts_a_lull(
+    tmp_path, neighbour_writes, collected
+):
+    pairs = pairs_of(1000, 600)
+    own, middle = pairs[:100], pairs[100][0]
+    with closing(EagerBlobEngine(tmp_path, [(ALL[0], middle), (middle, ALL[1])])) as opened:
+        found = opened._collector
+        found.poll(0)
+        opened.write(own)
+        opened.write(pairs[100 : 100 + neighbour_writes])
+        opened.write([(key, None) for key, _ in own[:30]])
+        found.poll(1)
+        opened.write([(key, None) for key, _ in own[:10]])
+        found.poll(1 + collector.HEAVY_S / 2)
+
+        async def collect():
+            while await found.collect_next():
+                pass
+
+        asyncio.run(collect())
+        assert found.collected_files == collected
+
+
+@pytest.mark.parametrize(
+    ("writes", "is_purged", "pauses"), [(500, False, 10), (498, False, 0), (500, True, 0)]
+)
+def test_under_heavy_load_a_rewrite_pauses_even_within_garbage(
+    tmp_path, monkeypatch, writes, is_purged, pauses
+):
+    monkeypatch.setattr(mover, "CHUNK_VALUES_MAX", 25)
+    monkeypatch.setattr(mover, "REST_FACTOR", 0)
+    monkeypatch.setattr(collector, "STEP_KEYS_MAX", 25)
+    monkeypatch.setattr(collector, "SPARED_FILES", 0)
+    monkeypatch.setattr(collector, "pause_s", pause_s := mock.Mock(return_value=0))
+    pairs = pairs_of(writes // 2, 600)
+
+    async def collect():
+        with mock.patch.object(asyncio.get_running_loop(), "time", return_value=1):
+            assert await opened._collector.collect_next()
+
+    with closing(EagerBlobEngine(tmp_path, [ALL])) as opened:
+        opened._collector.poll(0)
+        opened.write(pairs)
+        opened.write([(key, None) for key, _ in pairs])
+        opened._collector.poll(1)
+        if is_purged:
+            opened._collector.condemn([1])
+        asyncio.run(collect())
+        assert opened.blob_figures().collected_files == 1
+    assert pause_s.call_args_list == [mock.call(0, 25, 500)] * pauses
+
+
+@pytest.mark.parametrize(
+    ("freed", "writes_s", "pause_s"),
+    [(2000, 20_000, 0.04), (2000, 200_000, 0), (0, 500, 0), (2000, 500, 0.08), (2000, 0, 0.08)],
+)
+def test_a_paced_rewrite_frees_twice_what_is_written_and_pauses_within_a_bound(
+    freed, writes_s, pause_s
+):
+    assert collector.pause_s(0.01, freed, writes_s) == pytest.approx(pause_s)
+
+
 def test_files_from_before_a_split_go_with_both_parts_and_not_with_one(tmp_path):
     pairs = pairs_of(90, 4000)
     cuts = [ALL[0], pairs[30][0], pairs[60][0], ALL[1]]
