@@ -29,10 +29,14 @@ LAG_CHANGES: Final = 50
 """The changes by which indexes may lag beyond that time. So a table with little traffic never waits."""
 RATE_S: Final = 1.0
 """About the time over which the indexes' rate is averaged."""
+SAMPLE_S_MAX: Final = 0.1
+"""The most that one sample counts for in that average. The rate is sampled only while indexes lag, and a long time
+without that does not show that they have become slow. So a burst begins with the allowance of the last one."""
 HOLD_S_MAX: Final = 1.0
 REPAID_SHARE: Final = 0.2
 """The share of the indexes' progress that goes to a deferred backlog. The rest makes room for new writes."""
 POLL_S: Final = 0.01
+"""How often held answers are checked for their time limits. Those that an index frees are sent at once."""
 
 
 class _Held(NamedTuple):
@@ -76,6 +80,18 @@ class IndexDebt:
         self._held.append(_Held(position, now + min((deadline - now) / 2, HOLD_S_MAX), send))
         self._poll_soon()
 
+    def send_due(self) -> None:
+        """Send the answers that need not wait any longer. Call it when an index has answered."""
+        if not self._held:
+            return
+        held, self._held = self._held, []
+        now, granted = self._environment.now(), self._granted()
+        for each in held:
+            if each.position <= granted or now >= each.until:
+                each.send()
+            else:
+                self._held.append(each)
+
     def release(self) -> None:
         """Send all answers that wait."""
         held, self._held = self._held, []
@@ -88,7 +104,10 @@ class IndexDebt:
         confirmed, now = self._ask(), self._environment.now()
         progress, self._confirmed = confirmed - self._confirmed, confirmed
         passed_s, self._asked_at = now - self._asked_at, now
-        self._rate = (self._rate * RATE_S + max(progress, 0)) / (RATE_S + passed_s)
+        weight = SAMPLE_S_MAX / max(passed_s, SAMPLE_S_MAX)
+        self._rate = (self._rate * RATE_S + weight * max(progress, 0)) / (
+            RATE_S + weight * passed_s
+        )
         # They only go back when an index is waited for again.
         self._deferred -= progress if progress < 0 else REPAID_SHARE * progress
         self._deferred = max(min(self._deferred, self._newest - confirmed), 0)
@@ -101,11 +120,5 @@ class IndexDebt:
 
     def _poll(self) -> None:
         self._is_polling = False
-        held, self._held = self._held, []
-        now, granted = self._environment.now(), self._granted()
-        for each in held:
-            if each.position <= granted or now >= each.until:
-                each.send()
-            else:
-                self._held.append(each)
+        self.send_due()
         self._poll_soon()

@@ -326,7 +326,7 @@ class _Source:
 
     def advance(self) -> None:
         """Periodically make idle targets record their positions."""
-        self.changes.clear()
+        self.changes.expire(self.replica.feed_position)
         for backfill in self._backfills.values():
             backfill.advance()
         self.run()
@@ -347,8 +347,10 @@ class _Source:
             if not targets or not view.has_whole(self.replica.table_id, rule.number):
                 return  # who needs what is not known yet
             done = min(done, *(target.floor for target in targets))
-        if done > self.replica.indexed and self.is_alive:
-            self.replica.note_indexed(done)
+        if self.is_alive:
+            self.changes.drop(done)
+            if done > self.replica.indexed:
+                self.replica.note_indexed(done)
 
 
 class Target:
@@ -641,6 +643,8 @@ class Target:
         def answered(answer: Answer) -> None:
             self._in_flight = False
             self._take_answer(batch, len(actions), answer)
+            if (leadership := self._source.replica.leadership) is not None:
+                leadership.debt.send_due()
 
         client.call(request, answered, client.now() + BATCH_TIMEOUT_S)
 

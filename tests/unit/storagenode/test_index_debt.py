@@ -73,6 +73,18 @@ def test_indexes_that_keep_up_may_lag_by_a_time(lag_s, round_trip_s, waits):
     assert last_waits == waits
 
 
+@pytest.mark.parametrize(("changes", "waits"), [(400, False), (600, True)])
+def test_a_burst_after_a_rest_has_the_allowance_of_the_last_one(changes, waits):
+    partition = Partition()
+    for _ in range(600):
+        partition.pass_time(POLL_S)
+        partition.confirmed = partition.position
+        partition.write(50)
+    partition.confirmed = partition.position
+    partition.pass_time(60)
+    assert partition.write(changes) == waits
+
+
 @pytest.mark.parametrize(("changes", "waits"), [(7, False), (9, True)])
 def test_a_new_leader_repays_a_backlog_beside_new_writes(changes, waits):
     partition = Partition(position=50_000)

@@ -6,8 +6,11 @@ from unittest import mock
 
 import pytest
 
+from storagenode.feed import change_cache
 from storagenode.replicas import batch_pacing
 from storagenode.replicas.batch_pacing import PROMPT_S, BatchPacing
+from storagenode.replicas.leading import index_debt
+from storagenode.workers.global_indexes.feeder import ADVANCE_S
 from tests.conformance.tables import create_request
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.patching import nothing
@@ -105,6 +108,29 @@ def test_a_read_of_recent_writes_waits_for_no_pause(table):
     for _ in range(2):
         table.put(3)
         assert table.scan_s() < PAUSE_S / 2
+
+
+def test_an_answer_that_waits_for_the_index_is_sent_when_that_answers(table):
+    with (
+        mock.patch.multiple(index_debt, LAG_CHANGES=0, LAG_S=0, POLL_S=PROMPT_S),
+        mock.patch.object(batch_pacing, "SMALL_BYTES", 0),
+    ):
+        began = table.world.now
+        table.put(3)
+        assert not table.lag
+        assert table.world.now - began < PROMPT_S / 2
+
+
+def test_an_index_that_keeps_up_is_fed_from_memory_which_an_idle_table_gives_back(table):
+    with mock.patch.object(change_cache, "read_feed", wraps=change_cache.read_feed) as read_feed:
+        began = table.world.now
+        while table.world.now < began + 2 * ADVANCE_S:
+            table.put(1)
+            table.pause(PAUSE_S / 8)
+        table.pause(3 * PAUSE_S)
+    assert (table.lag, read_feed.call_count) == (0, 0)
+    replicas = [each for node in table.cluster.nodes for each in node.replicas.values()]
+    assert not any(each.leadership.changes._changes for each in replicas if each.leadership)
 
 
 def test_a_batch_that_waits_for_a_deposed_leader_reaches_the_next(table):
