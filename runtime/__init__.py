@@ -14,7 +14,7 @@
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
 - `durable.py`: files and folders that survive a power cut
 - `aws_domains.py`: where AWS's services are, in each of its partitions
-- `time_bounds.py`: how long a request and a stop may take
+- `time_bounds.py`: how long a request and a stop may take; `time_slice.py`: how long work may keep the loop
 
 Request rules, storage and consensus are never here. Read `process/platform.py` first.
 """
