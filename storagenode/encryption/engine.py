@@ -128,6 +128,12 @@ class EncryptingEngine(_DecryptingView):
             self._encrypted(mutations) if self.cipher.is_used else mutations
         )
 
+    async def write_durably(self, mutations: Sequence[Mutation]) -> None:
+        """See `Engine`."""
+        await self.stored.write_durably(
+            self._encrypted(mutations) if self.cipher.is_used else mutations
+        )
+
     def _encrypted(self, mutations: Iterable[Mutation]) -> list[Mutation]:
         encrypted = self.cipher.encrypt_all(mutations)
         if self._written is not None:

@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import Any
 
 from storagenode.engines.blobs.engine import BlobEngine
@@ -97,6 +97,7 @@ class Life:
             self._engine = engine = BlobEngine(
                 _Store(self._disk),
                 self._files,
+                count().__next__,  # every slice is over at once
                 large_bytes=100,
                 queued_bytes_max=self.rng.choice((500, 5_000)),
             )
@@ -191,6 +192,14 @@ class Life:
                 self._model = self._outside_deletion(self._model)
             elif draw < 0.9:
                 await self._write_bulk()
+            else:
+                await self._cancel_drain()
+
+    async def _cancel_drain(self) -> None:
+        """Cancel a drain at any of its steps, as a stop does before it takes its checkpoint."""
+        with _failed_sync(), suppress(TimeoutError):
+            async with asyncio.timeout(self.rng.expovariate(15)):
+                await self._engine.drain()
 
     async def _delete(self, start: bytes, end: bytes) -> None:
         """Delete a range, at times as two neighbours."""
@@ -203,10 +212,10 @@ class Life:
         await self._engine.write_bulk(batch)
 
     async def _checkpoint(self) -> None:
-        count, model = len(self._log), dict(self._model)
+        logged, model = len(self._log), dict(self._model)
         await self._engine.drain()
         self._engine.make_durable()
-        self._log, self._checkpointed = self._log[count:], model
+        self._log, self._checkpointed = self._log[logged:], model
 
     def _outside_deletion(self, state: dict[bytes, bytes]) -> dict[bytes, bytes]:
         return {key: value for key, value in state.items() if not self._is_deleting(key)}

@@ -5,6 +5,7 @@ import os
 import random
 from collections.abc import Callable
 
+from storagenode.engines import engine as interface
 from storagenode.engines.blobs import collector, engine, formats, large_ranges, mover, write_buffer
 from storagenode.engines.blobs.formats import REFERENCE, is_reference
 from tests.simulation.campaigns.effects import took_effect
@@ -13,6 +14,7 @@ from tests.simulation.campaigns.effects import took_effect
 SMALL = (
     *((module, "BLOB_BYTES_MIN", 24) for module in (formats, large_ranges, mover)),
     *((module, "STEP_KEYS_MAX", 5) for module in (collector, mover)),
+    (interface, "STEP_MUTATIONS", 8),
     (engine, "POLL_S", 0.2),
     (engine, "REMOVAL_POLL_S", 0.3),
     (engine, "NO_SPACE_REST_S", 0.3),

@@ -9,6 +9,7 @@ from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.blobs.large_ranges import LargeRanges
 from storagenode.engines.blobs.mover import Mover
 from storagenode.engines.blobs.write_buffer import WriteBuffer
+from storagenode.engines.stepped_writes import SteppedWrite
 from tests.simulation.blobs.engine_life import Life
 from tests.simulation.blobs.files import SMALL
 from tests.simulation.clusters.disk import Machine
@@ -55,8 +56,16 @@ _REWRITES: dict[str, tuple[type, str, str, str]] = {
         "pass",
     ),
     "garbage is taken for live": (Collector, "_read_next", "if begin in live", ""),
-    "a drain overwrites newer values": (BlobEngine, "_drain", "buffer.successor is not None", "0"),
-    "a drain forgets the writes beside it": (BlobEngine, "_drain", "(batch, later)", "(batch, ())"),
+    "a drain overwrites newer values": (
+        BlobEngine,
+        "_drain_buffer",
+        "buffer.successor is not None",
+        "0",
+    ),
+    "a drain forgets the writes beside it": (BlobEngine, "_release_steps", "r(later)", "r(())"),
+    "a write overtakes a drain": (BlobEngine, "write", "self._draining.complete()", "pass"),
+    "a cancelled drain is left to its thread": (SteppedWrite, "run", "self.complete()", "pass"),
+    "moves do not see a drain": (BlobEngine, "_release_steps", "self._ranges.note(piece)", "pass"),
     "a drain keeps its values in memory": (BlobEngine, "drain", "await self._drain()", "pass"),
     "a write overtakes the buffer": (BlobEngine, "write", "(buffer := self._buffer) is None", "1"),
     "a deletion passes over the buffer": (BlobEngine, "delete_range", "await self.drain()", "pass"),

@@ -23,12 +23,12 @@ KILL_POINTS = (
     (LevelEngine, "write"),
     (LevelEngine, "make_durable"),
     (LevelEngine, "_compact_step"),
-    (LevelEngine, "_remove_stop_keys"),
-    (LevelEngine, "_touch"),
+    (LevelEngine, "_commit"),
+    (LevelEngine, "_write_unwritten"),
     (FileDirectory, "append"),
     (FileDirectory, "remove"),
     (FileSet, "retire"),
-    (BlobEngine, "_release"),
+    (BlobEngine, "_replace_buffer"),
     (system, "sync_data"),
 )
 _FAILED_SYNC = "a planted failure"

@@ -123,12 +123,12 @@ def test_a_snapshot_that_begins_during_a_purge_keeps_no_deleted_key(tmp_path, me
     async def scenario(engine):
         loop, touch, touches = asyncio.get_running_loop(), engine._touch, count()
 
-        def touch_under_a_snapshot(keys):
+        async def touch_under_a_snapshot(keys):
             snapshot = engine.snapshot()
-            touch(keys)
+            await touch(keys)
             if next(touches) == merged_at:
                 engine._db.compact_range(start=b"a", stop=b"z")  # as LevelDB may by itself
-            loop.call_soon_threadsafe(loop.call_later, 0.05, snapshot.close)
+            loop.call_later(0.05, snapshot.close)
 
         engine._touch = touch_under_a_snapshot
         await engine.purge(b"d", b"e", keys=True)

@@ -1,5 +1,6 @@
 """What LevelDB's engine syncs before it promises durability, and what it trusts after a failed sync."""
 
+import asyncio
 import errno
 import os
 import threading
@@ -13,6 +14,7 @@ from runtime import system
 from storagenode.engines import leveldb_engine, leveldb_log
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
+from tests.support.waiting import until, wait_until
 
 BUFFER_BYTES = 64 << 10  # the least that LevelDB takes
 
@@ -87,6 +89,46 @@ def test_no_sync_succeeds_beside_or_after_one_that_fails(tmp_path, monkeypatch):
         for call in (engine.sync_log, first.result, lambda: engine.write([], sync=True)):
             with pytest.raises(EngineFailure, match="the sync has failed"):
                 call()
+
+
+def test_writes_go_on_while_a_purge_syncs_and_it_overwrites_none_of_them(tmp_path, monkeypatch):
+    began, may_end = threading.Event(), threading.Event()
+
+    async def run(engine):
+        purging = asyncio.create_task(engine.purge(b"a", b"z"))
+        await until(began.is_set)
+        assert not engine._writing.locked()
+        engine.write([(b"first", b"new"), (b"last", None)])
+        may_end.set()
+        await purging
+
+    with closing(LevelEngine(tmp_path)) as engine:
+        engine.write([(b"first", b"old"), (b"kept", b"old"), (b"last", b"old")])
+        monkeypatch.setattr(system, "sync_data", lambda _: (began.set(), may_end.wait(60)))
+        asyncio.run(run(engine))
+        assert dict(engine.iterate(b"a", b"z")) == {b"first": b"new", b"kept": b"old"}
+
+
+def test_no_flush_begins_while_another_is_synced(tmp_path):
+    """LevelDB would have the second wait at the head of its queue of writers."""
+    may_switch, looks, flushes = threading.Event(), [], []
+
+    class SlowToBegin(WithoutFlush):
+        def compact_range(self, **bounds):
+            flushes.append(may_switch.is_set())
+            assert may_switch.wait(60)
+            self._database.compact_range(**bounds)
+
+    with closing(LevelEngine(tmp_path)) as engine, ThreadPoolExecutor(2) as threads:
+        engine.write([(b"a", b"1")])
+        engine._db, logs = SlowToBegin(engine._db), engine._logs
+        engine._logs = lambda: looks.append(0) or logs()
+        calls = [threads.submit(engine.make_durable) for _ in range(2)]
+        wait_until(lambda: flushes and (len(looks) > 50 or len(flushes) > 1))
+        may_switch.set()
+        for each in calls:
+            each.result()
+    assert flushes == [False, True]
 
 
 def test_a_start_relies_on_no_log_or_manifest_whose_sync_may_have_failed(tmp_path):

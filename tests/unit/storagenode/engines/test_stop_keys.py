@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import threading
 from itertools import count, pairwise
 
 import pytest
@@ -101,6 +102,25 @@ def test_thinning_spares_a_key_that_was_written_again(engine):
     again = stored_stop_keys(engine)[0]
     engine.write([(again, b"new")])
     asyncio.run(engine.thin_stop_keys())
+    assert list(engine.iterate(*ALL)) == [(again, b"new")]
+    assert stored_stop_keys(engine) == []
+
+
+def test_thinning_reads_off_the_loop_and_spares_a_key_that_is_written_meanwhile(engine):
+    bury(engine, range(200))
+    again, get, threads = stored_stop_keys(engine)[0], engine._get, set()
+
+    def get_and_write(found, **options):
+        threads.add(threading.current_thread())
+        assert not engine._writing.locked()
+        value = get(found, **options)
+        if found == again:
+            engine.write([(again, b"new")])
+        return value
+
+    engine._get = get_and_write
+    asyncio.run(engine.thin_stop_keys())
+    assert threading.current_thread() not in threads
     assert list(engine.iterate(*ALL)) == [(again, b"new")]
     assert stored_stop_keys(engine) == []
 

@@ -4,16 +4,24 @@ import asyncio
 import errno
 import threading
 from contextlib import closing
+from itertools import count
 from unittest import mock
 
 import pytest
 
 from runtime import system
+from runtime.time_slice import TimeSlice
 from storagenode.engines import write_budget
 from storagenode.engines.blobs import engine, mover, write_buffer
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.blobs.write_buffer import WriteBuffer
-from storagenode.engines.engine import DATA, EngineDamage, EngineFailure, Maintenance
+from storagenode.engines.engine import (
+    DATA,
+    STEP_MUTATIONS,
+    EngineDamage,
+    EngineFailure,
+    Maintenance,
+)
 from storagenode.engines.opening import open_engine
 from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import until
@@ -118,6 +126,125 @@ def test_a_slow_sync_pauses_the_budget_and_not_the_loop(buffering, monkeypatch, 
     asyncio.run(run())
     assert in_files(buffering, pairs_of(0, 99))
     assert list(buffering.iterate(DATA + b"\2", DATA + b"\3")) == pairs_of(2, 99)
+
+
+class HeldCommit:
+    """Holds the next batch that a thread is about to give to LevelDB."""
+
+    def __init__(self, opened, monkeypatch):
+        self.has_begun, self.may_end = threading.Event(), threading.Event()
+        commit = opened._store._commit
+
+        def held(*arguments):
+            if threading.current_thread() is not threading.main_thread():
+                self.has_begun.set()
+                assert self.may_end.wait(60)
+            commit(*arguments)
+
+        monkeypatch.setattr(opened._store, "_commit", held)
+
+
+def test_a_drain_enters_leveldb_in_a_thread_beside_reads_and_writes(buffering, monkeypatch):
+    held, pairs = HeldCommit(buffering, monkeypatch), pairs_of(0, 100)
+    (first, _), (second, value), *_ = pairs
+    buffering.write([(second, b"old")])
+
+    async def run():
+        buffering.write_behind(pairs)
+        draining = asyncio.create_task(buffering.drain())
+        await until(held.has_begun.is_set)
+        buffering.write_behind([(first, b"later")])
+        async with buffering.read_ahead([second]):
+            assert (buffering.get(first), buffering.get(second)) == (b"later", value)
+            held.may_end.set()
+            await draining
+            assert (buffering.get(first), buffering.get(second)) == (b"later", value)
+
+    asyncio.run(run())
+    assert in_files(buffering, pairs)
+
+
+@pytest.mark.parametrize("hurry", ["a stop", "a write"])
+def test_a_drain_whose_thread_is_late_overwrites_nothing_newer(buffering, monkeypatch, hurry):
+    late, to_thread = [], asyncio.to_thread
+
+    async def never_begins(work, *arguments):
+        if work.__name__ != "_call_due" or late:
+            return await to_thread(work, *arguments)
+        late.append(work)
+        return await asyncio.Event().wait()
+
+    monkeypatch.setattr(asyncio, "to_thread", never_begins)
+
+    async def run():
+        buffering.write_behind([(b"a", b"old"), (b"b", b"kept")])
+        draining = asyncio.create_task(buffering.drain())
+        await until(lambda: late)
+        if hurry == "a write":
+            buffering.write([(b"a", b"new")])
+        else:
+            draining.cancel()
+            await buffering.write_bulk([(b"a", b"new")])
+        await to_thread(*late)
+
+    asyncio.run(run())
+    assert (buffering._store.get(b"a"), buffering._store.get(b"b")) == (b"new", b"kept")
+
+
+@pytest.mark.parametrize(("step_s", "is_sliced"), [(0, False), (1, True)])
+def test_a_drain_ends_its_turns_by_the_clock(buffering, step_s, is_sliced):
+    buffering._now = count(0, step_s).__next__
+    buffering.write_behind(pairs_of(0, 10 * STEP_MUTATIONS, 1))
+    with mock.patch.object(TimeSlice, "next_slice") as next_slice:
+        asyncio.run(buffering.drain())
+    assert next_slice.await_count == (20 if is_sliced else 0)
+
+
+def test_a_batch_that_has_failed_in_its_thread_fails_later_writes(buffering, monkeypatch):
+    buffering.write_behind([(b"a", b"1")])
+    with monkeypatch.context() as failing:
+        failing.setattr(buffering._store, "_commit", mock.Mock(side_effect=EngineFailure("full")))
+        with pytest.raises(EngineFailure):
+            asyncio.run(buffering.drain())
+    with pytest.raises(EngineFailure):
+        buffering.write([(b"a", b"2")])
+
+
+@pytest.mark.parametrize("later", [engine.LAST_RECORDS_MAX, engine.LAST_RECORDS_MAX + 1])
+def test_buffering_goes_on_if_much_has_come_during_the_last_drain(buffering, monkeypatch, later):
+    monkeypatch.setattr(engine, "POLL_S", 1000)
+    held = HeldCommit(buffering, monkeypatch)
+
+    async def run():
+        buffering.write_behind([(DATA, b"small")])
+        buffering._is_full.set()
+        draining = asyncio.create_task(buffering._keep_draining())
+        await until(held.has_begun.is_set)
+        buffering.write_behind(pairs_of(0, later, 1))
+        held.may_end.set()
+        await until(lambda: not buffering._is_full.is_set())
+        draining.cancel()
+
+    asyncio.run(run())
+    assert (buffering._buffer is None) == (later == engine.LAST_RECORDS_MAX)
+
+
+def test_no_value_of_a_durable_write_is_moved_before_its_sync(opened, monkeypatch):
+    pairs, began, may_end = pairs_of(0, 3), threading.Event(), threading.Event()
+    monkeypatch.setattr(opened._store, "sync_log", lambda: (began.set(), may_end.wait(60)))
+
+    async def run():
+        writing = asyncio.create_task(opened.write_durably(pairs))
+        await until(began.is_set)
+        with mock.patch.object(opened._mover, "append", wraps=opened._mover.append) as append:
+            moving = asyncio.create_task(opened._mover.move_queue(opened._ranges.ranges[0]))
+            await until(lambda: not opened._ranges.queued_bytes)
+            assert not append.called
+            may_end.set()
+            await asyncio.gather(writing, moving)
+
+    asyncio.run(run())
+    assert in_files(opened, pairs)
 
 
 def test_a_pause_has_a_limit_and_so_has_the_buffer(buffering, monkeypatch):

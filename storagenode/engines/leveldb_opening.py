@@ -1,0 +1,62 @@
+"""Opens LevelDB, after mending what a crash has left in its own log and its manifest."""
+
+import logging
+from pathlib import Path
+from typing import Any
+
+from runtime import durable, system
+from runtime.process.leveldb_binding import plyvel
+from storagenode.engines import leveldb_creation, leveldb_erasure, leveldb_log, leveldb_unmapped
+from storagenode.engines.engine import EngineDamage, EngineFailure
+from storagenode.engines.leveldb_cursors import failure
+
+log = logging.getLogger(__name__)
+
+_SCRATCH = "unmapped"  # a directory that LevelDB takes no notice of
+
+
+def open_database(directory: Path, **options: object) -> Any:
+    """Return plyvel's database with these options, created if need be. Raises as `LevelEngine` does."""
+    plyvel()  # raises before anything is written
+    context = f"cannot open the engine in {directory}: "
+    durable.make_folder(directory)
+    try:
+        leveldb_unmapped.prevent_mapping(directory / _SCRATCH)
+        leveldb_creation.create_if_missing(directory)
+    except (plyvel().Error, leveldb_unmapped.StillMapped) as error:
+        raise EngineFailure(f"{context}{error}") from error
+    try:
+        leveldb_erasure.finish_erasure(directory)
+        first_log = leveldb_log.first_log(directory)
+        if cut := leveldb_log.cut_repeats(directory, first_log):
+            log.warning(
+                "the engine's own log repeats itself and is cut there", extra={"files": cut}
+            )
+        try:
+            return _open_as_it_is(directory, options)
+        except plyvel().CorruptionError as error:
+            # LevelDB's own log is not synced, so after a crash of the machine its tail may be anything; so may a
+            # record of the manifest that was being written. What they held since the last `make_durable` is applied
+            # again from the node's log: without the damaged part the store is as it once was.
+            cut = leveldb_log.cut_manifest(directory) + leveldb_log.cut_damage(directory, first_log)
+            if not cut:
+                raise
+            # Probe: LevelDB's log is cut at a torn record.
+            extra = {"files": cut, "reason": str(error)}
+            log.warning("the engine's own log was damaged and is cut there", extra=extra)
+        leveldb_log.first_log(directory)
+        return _open_as_it_is(directory, options)
+    except leveldb_log.OldManifest as error:
+        raise EngineDamage(f"{context}{error}") from error
+    except plyvel().Error as error:
+        raise failure(error, context) from error
+
+
+def _open_as_it_is(directory: Path, options: dict[str, object]) -> Any:
+    database = plyvel().DB(str(directory), paranoid_checks=True, **options)
+    try:
+        system.sync_directory(directory)  # LevelDB has replaced `CURRENT`, and does not sync that
+    except OSError:
+        database.close()
+        raise
+    return database
