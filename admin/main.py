@@ -14,7 +14,6 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from admin.composition import Admin, Options
@@ -101,7 +100,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         ),
         access=access_of(flags, (flags.grpc_listen,)),
         root_key=root_key_of(flags),
-        deliver_root_key=partial(_deliver, flags.root_key_output),
+        deliver_root_key=lambda key: asyncio.to_thread(_deliver, flags.root_key_output, key),
         key_services=options_from(KeyServiceOptions, flags),
         triggers=options_from(
             TriggerOptions,

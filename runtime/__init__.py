@@ -12,7 +12,7 @@
 - `jobs/`: the scheduler by which long work gives way to clients
 - `bulkheads/`: bounded threads and queues for what lies outside the cluster
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
-- `durable.py`: files and folders that survive a power cut
+- `durable.py`: files and folders that survive a power cut; `serial_changes.py`: their order while a loop serves
 - `aws_domains.py`: where AWS's services are, in each of its partitions
 - `time_bounds.py`: how long a request and a stop may take; `time_slice.py`: how long work may keep the loop
 

@@ -194,7 +194,6 @@ class StorageNode:
             core.presence,
             core.options.initial_cluster,
             core.node,
-            core.host,
             core.peers,
             core.environment,
             core.platform.wall_clock,
@@ -206,10 +205,10 @@ class StorageNode:
             on_encrypted=self._encryption.require_key,
         )
 
-    def _handle_found(self, belong: Belong) -> None:
-        self._encryption.join(belong)
+    async def _handle_found(self, belong: Belong) -> None:
         if belong.created:
             self.core.clock.note_founding()
+        await self._encryption.join(belong)
 
     def _build_rollbacks(self) -> Rollbacks | None:
         core = self.core
@@ -270,6 +269,7 @@ class StorageNode:
         if options.meets_peers:
             core.peers.start(presence.link, [node.address for node in options.initial_cluster])
         core.spawn(core.checkpoints.run())
+        core.spawn(core.peers_file.run())
         if options.is_in_service:
             for feature in self._features:
                 for task in feature.tasks():
@@ -461,6 +461,7 @@ class StorageNode:
         # thread may still use the engine when it is closed.
         await core.supervisor.end_tasks()
         await core.platform.join_threads()
+        core.peers_file.stop()
         if self._rollbacks is not None:
             self._rollbacks.stop()
         core.close()

@@ -366,7 +366,7 @@ class Node:
             if not is_empty:
                 self.remove_data(group_id, state.start, state.end)
                 raise ReplicaRefused(f"old keys in the range of group {group_id} are being deleted")
-        await asyncio.to_thread(self._engine.sync_log)
+        await self._engine.write_durably([])
 
     def join_replica(self, group_id: GroupId, replica_id: ReplicaId, state: ReplicaState) -> None:
         """Create a blank replica of a group that exists elsewhere; durable once `host.when_durable` calls. It
@@ -393,6 +393,23 @@ class Node:
         of_group = {"group": group_id, "table_id": state.table_id, "replica": replica_id}
         log.info("blank replica opened", extra=of_group)
 
+    def remove_foreign_children(self, parent: Replica, index: LogIndex) -> bool:
+        """Begin to delete what splits up to `index` have given to other nodes. Returns whether there was any.
+
+        The parent has come here since those splits. Only its log knows of that data, until its checkpoint.
+        """
+        node_id = self._own().node_id
+        foreign = [
+            pending
+            for pending in parent.pending_children
+            if pending.index <= index
+            and all(member.node_id != node_id for member in pending.configuration.members)
+        ]
+        for pending in foreign:
+            parent.pending_children.remove(pending)
+            self.remove_data(pending.group, pending.state.start, pending.state.end)
+        return bool(foreign)
+
     def open_children(self, parent: Replica, index: LogIndex) -> None:
         """Create the replicas that were split off `parent`, in the turn that logs its checkpoint at `index`.
 
@@ -400,9 +417,6 @@ class Node:
         """
         node_id = self._own().node_id
         for pending in parent.take_pending_children(index):
-            if all(member.node_id != node_id for member in pending.configuration.members):
-                # The parent has come here since; what went is not ours.
-                self.remove_data(pending.group, pending.state.start, pending.state.end)
             for member in pending.configuration.members:
                 if member.node_id == node_id:
                     is_new = pending.group not in self.replicas
@@ -439,10 +453,15 @@ class Node:
         self._recover_replica(begin_log())
 
     def remove_data(self, group: GroupId, start: bytes, end: bytes) -> None:
-        """Delete a range that no replica has here, also after a restart."""
+        """Delete a range that no replica has here. A restart goes on with that, once any of its keys is gone."""
+
+        async def delete() -> None:
+            await self._engine.write_durably([])
+            await self._delete_data(group, start, end)
+
         note = msgspec.msgpack.encode((start, end))
-        self._engine.write([(group_key(REMOVING, group), note)], sync=True)
-        self._spawn(self._delete_data(group, start, end))
+        self._engine.write_behind([(group_key(REMOVING, group), note)])
+        self._spawn(delete())
 
     def _is_led(self, group: int) -> bool:
         replica = self.replicas.get(GroupId(group))
@@ -504,7 +523,7 @@ class Node:
         if replica.feed.is_emptied:
             # Its bounds are plain keys, which a compaction would log. Its erasure deletes its items.
             start = end = start[:KEYSPACE_SIZE]
-        self._engine.write(
+        await self._engine.write_durably(
             [
                 (group_key(CLOSED, group_id), msgspec.msgpack.encode(replica.replica_id)),
                 (group_key(REMOVING, group_id), msgspec.msgpack.encode((start, end))),
@@ -516,7 +535,6 @@ class Node:
         def delete_data() -> None:
             self._spawn(self._delete_data(group_id, start, end))
 
-        await asyncio.to_thread(self._engine.sync_log)
         if self.replicas.get(group_id) is replica:  # else a second call was quicker
             self._forget(replica)
             self._host.when_durable(delete_data)  # also if the caller is cancelled
@@ -555,9 +573,9 @@ class Node:
             await self._engine.delete_range(*each, snapshots.DELETE_BATCH_KEYS)
         # A power cut may keep any of the batches that are not synced. If it kept the end of the note and lost a
         # deletion, those records would stay on this disk for good.
-        await asyncio.to_thread(self._engine.sync_log)
+        await self._engine.write_durably([])
         self.deleting -= 1
-        self._engine.write([(group_key(REMOVING, group), None)])
+        self._engine.write_behind([(group_key(REMOVING, group), None)])
 
     # --- snapshots ---
 

@@ -133,7 +133,7 @@ class Instance:
         Only the wall clock jumps. Leases, elections and timeouts use the monotonic one, and notice nothing.
         """
         for folder in self.folders:
-            data_folder.store_clock(folder, self.skipped_s + seconds)
+            await asyncio.to_thread(data_folder.store_clock, folder, self.skipped_s + seconds)
         for region in self.regions.values():
             await region.router.skip(seconds)
         for cluster in self.clusters.values():

@@ -12,6 +12,7 @@ from prometheus_client.core import Metric
 from catalog.kms.encryption_rows import DiskState
 from proto import control_pb2
 from proto.wire.key_messages import KeyOrder, KeyReport
+from runtime.serial_changes import SerialChanges
 from storagenode.assembly.core import Core
 from storagenode.assembly.features import Feature
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION
@@ -42,8 +43,9 @@ class Encryption(Feature):
         self._purges = Purges(core.node, core.engine, core.checkpoints.take, self._renew_files)
         self._order, self._order_id = KeyOrder(), b""
         self._unlocked = set(core.keys.file.tables)
+        self._orders = SerialChanges()
 
-    def join(self, belong: Belong) -> None:
+    async def join(self, belong: Belong) -> None:
         """Give the disk a node key as it joins a cluster that encrypts, or founds one that shall."""
         core = self._core
         is_empty = not core.cluster_id() and not core.node.replicas
@@ -54,7 +56,7 @@ class Encryption(Feature):
             return
         elif is_empty:
             self._require_key_to_found()
-        if self._keys.begin(is_empty=is_empty, in_use=belong.master_key_ids):
+        if await self._keys.begin(is_empty=is_empty, in_use=belong.master_key_ids):
             self._conversion.wake.set()
             if is_empty:
                 extra = {"master_key_id": self._keys.file.master_key_id}
@@ -138,13 +140,10 @@ class Encryption(Feature):
         """Apply the order, if the request has one, and answer with this node's `KeyReport`."""
         del context
         if request.order:
-            self._order, self._order_id = (
-                msgspec.msgpack.decode(request.order, type=KeyOrder),
-                request.order_id,
-            )
-            self._apply_order()
-        elif self._keys.problem:
-            self._apply_order()  # the file of master keys may have changed
+            order = msgspec.msgpack.decode(request.order, type=KeyOrder)
+            await self._orders.make(lambda: self._apply_order(order, request.order_id))
+        elif self._keys.problem:  # the file of master keys may have changed
+            await self._orders.make(lambda: self._apply_order(self._order, self._order_id))
         return control_pb2.SetKeysResponse(
             node_id=self._core.presence.identity.node_id,
             order_id=self._order_id,
@@ -174,11 +173,12 @@ class Encryption(Feature):
         node_id = self._core.presence.identity.node_id
         return control_pb2.PurgeTableResponse(node_id=node_id, left=left)
 
-    def _apply_order(self) -> None:
-        """Apply the last order, start any conversion that is due, and react to tables that it locks or unlocks."""
+    async def _apply_order(self, order: KeyOrder, order_id: bytes) -> None:
+        """Apply an order, start any conversion that is due, and react to tables that it locks or unlocks."""
         keys, node = self._keys, self._core.node
         before = keys.readable_tables()
-        keys.apply(self._order, self._held_tables())
+        await keys.apply(order, self._held_tables)
+        self._order, self._order_id = order, order_id
         after = keys.readable_tables()
         self._conversion.wake.set()
         unlocked = after - before

@@ -37,18 +37,18 @@ class Supervisor:
         # In the order in which they began, which is the order in which they end.
         self._tasks: dict[asyncio.Task[None], None] = {}
 
-    def store_identity(self, identity: Identity) -> None:
+    async def store_identity(self, identity: Identity) -> None:
         """Store the identity durably, or end the process."""
         try:
-            self._disk.directory.store_identity(identity)
+            await asyncio.to_thread(self._disk.directory.store_identity, identity)
         except OSError as error:
             log.critical("the node's identity cannot be stored: %s", error)
             self._disk.exit(EXIT_DISK)
 
-    def store_keys(self, content: bytes) -> None:
+    async def store_keys(self, content: bytes) -> None:
         """Store the key file durably, or end the process."""
         try:
-            self._disk.directory.store_keys(content)
+            await asyncio.to_thread(self._disk.directory.store_keys, content)
         except OSError as error:
             log.critical("the node's keys cannot be stored: %s", error)
             self._disk.exit(EXIT_DISK)

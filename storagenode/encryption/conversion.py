@@ -95,7 +95,7 @@ class Conversion:
                 assert generation <= keys.file.generation, (
                     "a disk never returns to an older node key"
                 )
-                keys.note_converted(generation)
+                await keys.note_converted(generation)
                 log.info(
                     "all data on this disk is encrypted with its newest node key",
                     extra={"generation": generation},
@@ -113,7 +113,7 @@ class Conversion:
         if groups or self._engine.approximate_size_bytes(*items):
             await self._convert([items, *map(feed_range, groups)], f"table {table_id}")
         if not self._has_met_lock:
-            self._keys.note_table_converted(table_id, public)
+            await self._keys.note_table_converted(table_id, public)
 
     async def _convert(self, ranges: Sequence[Range], what: str) -> None:
         """Rewrite the records in these ranges, and purge their old values. `what` names them in `progress`."""
@@ -149,7 +149,7 @@ class Conversion:
                 converted, behind, size = await asyncio.to_thread(
                     self._read, engine.stored.walk(start, end), records_max, bytes_max
                 )
-            engine.stored.write([each for each in converted if each[0] not in written])
+            await engine.stored.write_bulk([each for each in converted if each[0] not in written])
         assert not behind or behind > start, "every step advances, so a conversion ends"
         return behind or end, size
 

@@ -339,18 +339,29 @@ class Groups:
         self.look_soon()
         return shared
 
-    def drop_shared(self, given_up: Set[str]) -> None:
+    async def drop_shared(self, given_up: Set[str]) -> None:
         """Remove the shared groups whose other members were given up, unless a partition still needs them.
 
         All partitions must have durable checkpoints. The votes that are forgotten here concern nobody any more.
         """
+        while marks := {each: group_key(APPLIED, each) for each in self._unneeded(given_up)}:
+            # A mark that outlived its log would pass for that of a later group with the same number.
+            await self._engine.write_durably([(key, None) for key in marks.values()])
+            self._round.flush()
+            for group_id in self._unneeded(given_up):
+                if group_id in marks and self._engine.get(marks[group_id]) is None:
+                    del self.shared[group_id], self._watches[group_id]
+                    self.host.remove_group(group_id)
+
+    def _unneeded(self, given_up: Set[str]) -> list[GroupId]:
         homes = {each.home for each in self.logs.values()}
-        for group_id, shared in list(self.shared.items()):
-            is_read = any(shared.replay_start(each) is not None for each in self.logs.values())
-            if shared.has_lost_majority(given_up) and shared not in homes and not is_read:
-                self._engine.write([(group_key(APPLIED, group_id), None)], sync=True)
-                del self.shared[group_id], self._watches[group_id]
-                self.host.remove_group(group_id)
+        return [
+            group_id
+            for group_id, shared in self.shared.items()
+            if shared.has_lost_majority(given_up)
+            and shared not in homes
+            and all(shared.replay_start(each) is None for each in self.logs.values())
+        ]
 
     def capture(self) -> Callable[[], None]:
         """Capture the state of the shared groups, and return a function that checkpoints it.

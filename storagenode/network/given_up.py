@@ -5,7 +5,7 @@ names them to every node that dials it. A node that hears its own id there stops
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
 import msgspec
@@ -24,21 +24,28 @@ class GivenUpDisks:
         node_ids: The set; the same object for as long as the process runs.
     """
 
-    def __init__(self, own_node_id: str, engine: Engine, on_own: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        own_node_id: str,
+        engine: Engine,
+        on_own: Callable[[str], None],
+        spawn: Callable[[Awaitable[None]], object],
+    ) -> None:
         """Load the set. `on_own` gets a reason when this node's own disk is named, and ends the process."""
         self._own_node_id = own_node_id
         self._engine = engine
-        self._on_own = on_own
+        self._on_own, self._spawn = on_own, spawn
         stored = engine.get(GIVEN_UP)
         self.node_ids = set() if stored is None else msgspec.msgpack.decode(stored, type=set[str])
 
     def add(self, node_ids: Iterable[str]) -> None:
-        """Add disks; they are stored when this returns."""
+        """Ignore these disks from now on. That is durable soon, and at the latest with the next checkpoint."""
         new = set(node_ids) - self.node_ids
         if self._own_node_id in new:
             self._on_own(REASON)
         elif new:
             known = sorted(self.node_ids | new)
-            self._engine.write([(GIVEN_UP, msgspec.msgpack.encode(known))], sync=True)
+            self._engine.write_behind([(GIVEN_UP, msgspec.msgpack.encode(known))])
+            self._spawn(self._engine.write_durably([]))
             self.node_ids |= new
             log.warning("disks are given up", extra={"nodes": sorted(new)})

@@ -5,12 +5,13 @@ other regions that use a stretch cluster. `admin.control.upgrading` asks the nod
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from catalog.cluster_version import NEWEST
 from proto import control_pb2
 from proto.wire.link import Link
 from proto.wire.releases import is_older
+from runtime.serial_changes import SerialChanges
 
 log = logging.getLogger(__name__)
 
@@ -23,11 +24,12 @@ class VersionGate:
     """
 
     def __init__(
-        self, version: int, store: Callable[[int], None], now: Callable[[], float]
+        self, version: int, store: Callable[[int], Awaitable[None]], now: Callable[[], float]
     ) -> None:
         """Create the gate. `store` makes a higher version durable, after which older releases refuse the disk."""
         self.version = version
         self._store, self._now = store, now
+        self._changes = SerialChanges()
         self._older: dict[Link, None] = {}  # links of older releases' processes, in their order
         self._older_seen_at = now()  # a node does not know who ran before its start
 
@@ -52,13 +54,18 @@ class VersionGate:
             del self._older[link]
             self._older_seen_at = self._now()
 
-    def raise_to(self, version: int) -> None:
+    async def raise_to(self, version: int) -> None:
         """Adopt the version durably if it is higher, and close the links of the processes that do not know it."""
+
+        async def change() -> None:
+            if self.version < version:
+                await self._store(int(version))
+                self.version = version
+                for link in list(self._older):
+                    self.admits(link)
+
         if self.version < version <= NEWEST:
-            self._store(int(version))
-            self.version = version
-            for link in list(self._older):
-                self.admits(link)
+            await self._changes.make(change)
 
     def report(self) -> control_pb2.ClusterVersionResponse:
         """Return the node's version, and what it has seen of older processes."""

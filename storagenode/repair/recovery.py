@@ -117,9 +117,10 @@ class Recovery:
             # The next survey shows the operator all decisions that may list a lost intent, so no more may follow.
             self._node.distrust_intents()
             # A partition that has left a shared group needs that group's log until its next checkpoint.
+            # The checkpoint also syncs the engine's note of these disks.
             await self._checkpoints.take()
             await self._node.durable()
-            self._node.groups.drop_shared(self._given_up.node_ids)
+            await self._node.groups.drop_shared(self._given_up.node_ids)
 
     async def commit_logs(self, groups: Collection[int]) -> None:
         """Apply everything that the logs have of these partitions: the lost majority may have acknowledged it.

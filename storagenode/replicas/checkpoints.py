@@ -61,15 +61,18 @@ class Checkpoints:
         open_children: Callable[[Replica, LogIndex], None] = lambda replica, index: None,
         due_bytes: int | None = None,
         capture_shared: Callable[[], Callable[[], None]] = lambda: lambda: None,
+        remove_foreign_children: Callable[[Replica, LogIndex], bool] = lambda replica, index: False,
     ) -> None:
         """Create the checkpointer of one node.
 
         `open_children` opens the children of a split replica once it has a checkpoint at an index. `due_bytes`
-        overrides `CHECKPOINT_BYTES`. `capture_shared` is `groups.Groups.capture`.
+        overrides `CHECKPOINT_BYTES`. `capture_shared` is `groups.Groups.capture`, and `remove_foreign_children`
+        is the node's.
         """
         self._capture_shared = capture_shared
         self._is_asked = False
         self._open_children = open_children
+        self._remove_foreign_children = remove_foreign_children
         self._due_bytes = due_bytes
         self.taken = 0
         self.last_duration_s = 0.0
@@ -154,6 +157,9 @@ class Checkpoints:
             finish_shared = self._capture_shared()
             await self._engine.drain()
             await asyncio.to_thread(self._engine.make_durable)
+            # The notes of these deletions are durable after the splits, and before the checkpoints.
+            if [r for r, capture in captured if self._remove_foreign_children(r, capture.index)]:
+                await self._engine.write_durably([])
             alive = set(self._replicas())
             for replica, capture in captured:
                 if replica in alive and replica.status.is_sound:

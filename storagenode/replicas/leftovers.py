@@ -42,7 +42,7 @@ class Leftovers:
                 return False
             # On the loop, so that the replica's state cannot change meanwhile.
             if deletions := step():
-                self._engine.write(deletions)
+                self._engine.write_behind(deletions)
                 turn.end()
                 await asyncio.sleep(0)
                 turn = await self._engine.budget.jobs.turn()

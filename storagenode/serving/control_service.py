@@ -147,7 +147,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         self, request: control_pb2.ClusterVersionRequest, _context: Any
     ) -> control_pb2.ClusterVersionResponse:
         """Adopt a cluster version if one is named, and tell which processes are older than this node."""
-        self._peers.gate.raise_to(request.adopt)
+        await self._peers.gate.raise_to(request.adopt)
         return self._peers.gate.report()
 
     async def ConfigureGroup(  # noqa: N802

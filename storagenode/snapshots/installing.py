@@ -24,7 +24,6 @@ import msgspec
 from datamodel.errors import Corruption
 from proto import control_pb2
 from raft.group import GroupId
-from storagenode.engines.blobs.formats import BLOB_BYTES_MIN
 from storagenode.engines.bulk_writes import Step, write_paced
 from storagenode.engines.engine import (
     APPLIED,
@@ -302,25 +301,22 @@ class Installation:
         if not self.is_noted:
             await self._give_up_state()
         # A power cut may keep any of the batches that are not synced, so the position must follow a sync.
-        await asyncio.to_thread(self._engine.sync_log)
-        self._store_note()
+        await self._engine.write_durably([])
+        self._engine.write_behind(self._next_note())
 
     async def _store_note_durably(self) -> None:
-        self._store_note()
-        await asyncio.to_thread(self._engine.sync_log)
+        await self._engine.write_durably(self._next_note())
 
-    def _store_note(self, head: bytes = b"", beside: Sequence[Mutation] = ()) -> None:
+    def _next_note(self, head: bytes = b"") -> list[Mutation]:
+        """Return the note of the present position, which the caller writes in this turn."""
         self.check_open()  # closing has deleted the note
         replica, group = self.replica, self.replica.group_id
         progress = self.position, self.done_bytes, self.total_bytes
         end = self.capture.state.end if head and self.capture else replica.end
         note = Note(NOTE_VERSION, replica.replica_id, end, *progress, head)
         replica.status.is_overwritten = self.is_noted = True
-        # The engine writes a large value again when it moves it to a blob file. A power cut must not keep that
-        # and lose this batch, with the rest of the state. The limit leaves room for what encryption adds.
-        may_move = any(2 * len(value or b"") >= BLOB_BYTES_MIN for _, value in beside)
-        self._engine.write([*beside, *with_note(group, note)], sync=may_move)
         self._stored, self._saved_at = self.position, self._context.now()
+        return with_note(group, note)
 
     # --- the end of a transfer ---
 
@@ -344,12 +340,14 @@ class Installation:
         if spare := spare_note(self.replica, capture):
             batch.append(spare)
         mark = encode_applied(AppliedState(capture.index, capture.term))
-        await asyncio.to_thread(self._engine.sync_log)
+        await self._engine.write_durably([])
         await self._engine.budget.wait()
-        self._store_note(
-            self._head.SerializeToString(), [*batch, (group_key(APPLIED, group), mark)]
-        )
+        batch += [
+            (group_key(APPLIED, group), mark),
+            *self._next_note(self._head.SerializeToString()),
+        ]
         self._buffer, self.is_complete = {}, True
+        await self._engine.write_durably(batch)
 
     async def finish(self) -> None:
         """Move the log and the replica to the complete snapshot, and return when the replica serves."""
@@ -373,9 +371,8 @@ class Installation:
             group.checkpoint(index, capture.term, state)
         await self._context.log_durable()
         self.check_open()
-        self._engine.write(without_notes(replica.group_id))
         # The note says that the engine holds just the snapshot, so no later entry may outlive its deletion.
-        await asyncio.to_thread(self._engine.sync_log)
+        await self._engine.write_durably(without_notes(replica.group_id))
         log.info("snapshot installed", extra={"group": replica.group_id, "index": index})
         await catch_up(replica)
 

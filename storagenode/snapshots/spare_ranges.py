@@ -92,7 +92,7 @@ class SpareRanges:
             # The gaps are deleted in turn, since they share the note of their removal.
             while self._engine.get(group_key(REMOVING, removal)) is not None:  # noqa: ASYNC110
                 await asyncio.sleep(POLL_S)
-            await asyncio.to_thread(self._engine.sync_log)
+            await self._engine.write_durably([])
             if self._ranges.get(key) is not spare:
                 return  # a later note has its key
             left = without(left, [each[1:] for each in self._holders(*spare)])
@@ -100,4 +100,4 @@ class SpareRanges:
                 break
             self._remove_data(removal, *left.pop())
         del self._ranges[key]
-        self._engine.write([(key, None)])
+        self._engine.write_behind([(key, None)])

@@ -340,7 +340,7 @@ class Host:
         self.wall = 1_000_000_000
         self.wanted = []
         self.consumers = recording()
-        given_up = GivenUpDisks("alone", MemoryEngine(), None)
+        given_up = GivenUpDisks("alone", MemoryEngine(), None, None)
         peers = Peers("alone", None, (), None, given_up, VersionGate(NEWEST, None, float))
         searches = VectorSearches(
             self.engine, self.round, self.environment.now, asyncio.ensure_future, 1 << 30

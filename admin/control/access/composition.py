@@ -1,6 +1,6 @@
 """Assembles an admin's keys and the checks of its callers."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from admin.control.access.audit import Recorder
 from admin.control.access.gate import Gate
@@ -40,7 +40,7 @@ class AccessFeature(Feature):
         options: AccessOptions,
         audit: AuditOptions,
         root_key: KeyPair | None,
-        deliver_root_key: Callable[[KeyPair], None],
+        deliver_root_key: Callable[[KeyPair], Awaitable[None]],
     ) -> None:
         catalog, platform = context.catalog, context.platform
         region, account_id, clock = context.region, context.account_id, platform.wall_clock

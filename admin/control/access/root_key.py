@@ -6,7 +6,7 @@ A crash between the steps therefore repeats the delivery, and never loses the ke
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from catalog.identities.directory import Draft
@@ -27,7 +27,7 @@ class RootKeys:
         self,
         identities: Identities,
         given: KeyPair | None,
-        deliver: Callable[[KeyPair], None],
+        deliver: Callable[[KeyPair], Awaitable[None]],
         wall_clock: Callable[[], float],
         random_bytes: Callable[[int], bytes],
     ) -> None:
@@ -65,7 +65,7 @@ class RootKeys:
         if founding is None or founding.undelivered is None:
             return
         if (key := self._identities.directory.row(AccessKey, founding.undelivered)) is not None:
-            self._deliver(KeyPair(key.id, self._identities.secret_of(key)))
+            await self._deliver(KeyPair(key.id, self._identities.secret_of(key)))
             log.info("root key generated", extra={"access_key_id": key.id})
         await self._identities.change(lambda draft: draft.put(Founding()))
 
@@ -80,7 +80,7 @@ class RootKeys:
             draft.put(Founding())
 
         await self._identities.change(plan)
-        self._deliver(generated)
+        await self._deliver(generated)
 
     async def delete_all(self) -> None:
         """Delete the access keys of root and of all users."""

@@ -70,7 +70,7 @@ class Thief:
         for key in (key for table in tables.values() for key in table.keys):
             with suppress(KeyMissing):
                 keys.secrets[key.public] = await self.secret_of(key, "")
-        keys.note_converted(file.converted)  # makes the cipher take the secrets
+        await keys.note_converted(file.converted)  # makes the cipher take the secrets
         records = b""
         with closing(self._node.engine.stored.walk(DATA, EXPIRY)) as values:
             for key, value in values:

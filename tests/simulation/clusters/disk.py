@@ -426,6 +426,7 @@ class Machine:
         self.watermarks: Watermarks | None = None
         self.seen_time: SeenTime | None = None
         self.has_gone_back = False
+        self.on_sync: Callable[[], None] = lambda: None  # of a small file
         self.is_full = False
         self.wipes = 0
         self.engine: SimEngine | None = None
@@ -444,11 +445,11 @@ class Machine:
         return self.identity
 
     def store_identity(self, identity: Identity) -> None:
-        self._check_space()
+        self._sync()
         self.identity = identity
 
     def store_peers(self, peers: Iterable[Peer]) -> None:
-        self._check_space()
+        self._sync()
         self.peers = msgspec.json.encode(list(peers))
 
     def load_peers(self) -> list[Peer]:
@@ -458,31 +459,32 @@ class Machine:
         return self.keys
 
     def store_keys(self, content: bytes) -> None:
-        self._check_space()
+        self._sync()
         self.keys = content
 
     def load_start(self) -> LastStart | None:
         return self.start
 
     def store_start(self, start: LastStart) -> None:
-        self._check_space()
+        self._sync()
         self.start = start
 
     def load_watermarks(self) -> Watermarks | None:
         return self.watermarks
 
     def store_watermarks(self, watermarks: Watermarks) -> None:
-        self._check_space()
+        self._sync()
         self.watermarks = watermarks
 
     def load_seen_time(self) -> SeenTime | None:
         return self.seen_time
 
     def store_seen_time(self, seen: SeenTime) -> None:
-        self._check_space()
+        self._sync()
         self.seen_time = seen
 
-    def _check_space(self) -> None:
+    def _sync(self) -> None:
+        self.on_sync()
         if self.is_full:
             raise no_space()
 

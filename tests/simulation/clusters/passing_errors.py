@@ -76,7 +76,7 @@ class PassingErrors(Fate):
         )
         crash, write_small, write_engine = (
             Machine.crash,
-            Machine._check_space,
+            Machine._sync,
             SimEngine._check_space,
         )
 
@@ -123,7 +123,7 @@ class PassingErrors(Fate):
         yield LogFiles, "rewrite_tail", rewriting
         yield LogFiles, "check_next", checking
         yield Machine, "crash", crashing
-        yield Machine, "_check_space", writing_small
+        yield Machine, "_sync", writing_small
         yield SimEngine, "_check_space", writing_engine
 
 

@@ -2,10 +2,12 @@
 the modules beside this one.
 """
 
+import asyncio
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NoReturn
@@ -144,6 +146,8 @@ class StorageProcess(Process):
         self.host = name
         self.own_name = name
         self.machine = Machine(name)
+        self.machine.on_sync = self._check_off_loop
+        self._serves = -1  # the life whose start has ended
         self.initial: list[InitialNode] = []
         self.on_sync: Callable[[StorageProcess], None] | None = None
         self.files: LogFiles
@@ -245,7 +249,9 @@ class StorageProcess(Process):
         if (blobs := self.machine.blobs) is None:
             return self.machine.engine
         self.world.stats["blob files at a start"] += len(blobs.files)
-        engine = BlobEngine(self.machine.engine, blobs, large_bytes=300, queued_bytes_max=4_000)
+        engine = BlobEngine(
+            self.machine.engine, blobs, count().__next__, large_bytes=300, queued_bytes_max=4_000
+        )
         self.machine.engine.buffered = lambda: engine._buffer.values if engine._buffer else {}
         return engine
 
@@ -282,6 +288,7 @@ class StorageProcess(Process):
             raise Exited(EXIT_IS_COPY) from error
         except (EngineFailure, BadSnapshot, Corruption, OSError) as error:
             self._fail(error)
+        self._serves = self.life
         self.network.restarted(self)
 
     encrypts = False
@@ -389,8 +396,15 @@ class StorageProcess(Process):
 
     def at_sync(self) -> None:
         """The engine syncs: a moment that is followed by others which rely on it."""
+        self._check_off_loop()
         if self.on_sync is not None:
             self.on_sync(self)
+
+    def _check_off_loop(self) -> None:
+        """A loop that serves never syncs."""
+        is_serving = self._serves == self.life != self._stops
+        if is_serving and asyncio._get_running_loop() is self.loop:
+            self.world.violate("sync-on-loop", self.name)
 
     def thread_began(self, args: Any) -> object:
         if _calls(args, "make_durable") or _calls(args, "sync_log"):

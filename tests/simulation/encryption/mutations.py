@@ -20,10 +20,10 @@ MUTATIONS = {
     "old segments stay": rewritten(Encryption, "_renew_files", "await self._renew_log()", "pass"),
     "the open segment stays": rewritten(NodeLog, "retire_segments", "self._segment_fresh", "1"),
     "a rotation forgets the old node key": rewritten(
-        DiskKeys, "_with_node_keys", "join(self._node_keys)", "join(self._node_keys[-1:])"
+        DiskKeys, "_with_node_keys", "join(keys)", "join(keys[-1:])"
     ),
     "node keys stay under the old master key": rewritten(
-        DiskKeys, "apply", "master != self._master or ", ""
+        DiskKeys, "_apply", "master != self._master or ", ""
     ),
     "a locked record is taken for damage": rewritten(
         DiskCipher, "_reader", "LockedRecord(", "Corruption('record', 'a key', "

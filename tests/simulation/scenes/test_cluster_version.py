@@ -1,5 +1,6 @@
 """The cluster version rises only when no older process is left, and then keeps such processes out."""
 
+import asyncio
 from contextlib import contextmanager
 
 import pytest
@@ -117,7 +118,7 @@ def test_the_catalog_gets_it_only_after_the_nodes(tmp_path, old):
         old.clear()
         restart(cluster.routers[0])
         gate = cluster.nodes[2].product.core.peers.gate
-        gate.raise_to = lambda version: None
+        gate.raise_to = lambda version: asyncio.sleep(0)
         world.run(world.now + UPGRADED_S_MIN + MARGIN_S)
         assert versions(cluster) == (1, {1, NEWEST})
         assert SETTING not in cluster.admins[0].product.catalog.view.settings

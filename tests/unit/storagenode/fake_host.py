@@ -92,7 +92,7 @@ async def at_once():
 
 def admitting_all():
     """Return what makes `Peers` ignore no disk and refuse no process."""
-    return GivenUpDisks("node-1", MemoryEngine(), None), VersionGate(NEWEST, None, float)
+    return GivenUpDisks("node-1", MemoryEngine(), None, None), VersionGate(NEWEST, None, float)
 
 
 def make_peers(known=(), dialers=None):

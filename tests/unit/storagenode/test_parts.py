@@ -27,6 +27,7 @@ from storagenode.engines.engine import EngineFailure
 from storagenode.main import parse_flags
 from storagenode.monitoring.metrics import MeasuredLog, NodeCollector
 from storagenode.network.peers import Peers
+from storagenode.network.peers_file import PeersFile
 from storagenode.new_identity.main import renew
 from storagenode.replicas import checkpoints as checkpoints_module
 from storagenode.replicas import request_memory
@@ -487,12 +488,15 @@ def test_bad_initial_clusters(text):
         initial_cluster(text)
 
 
-def test_peers_that_cannot_be_stored_are_known_all_the_same():
+def test_peers_that_cannot_be_stored_are_known_all_the_same(caplog):
     def no_space(book):
         raise OSError(errno.ENOSPC, "no space left on device")
 
-    peers = Peers("node-1", lambda *_: None, [], no_space, *admitting_all())
+    file = PeersFile(no_space)
+    peers = Peers("node-1", lambda *_: None, [], file.note, *admitting_all())
     peers.learn([Peer("node-2", "n2", "az2", "h:2")])
+    file.stop()
+    assert "peers not stored" in caplog.text
     assert peers.find("node-2").address == "h:2"
 
 

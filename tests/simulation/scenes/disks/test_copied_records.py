@@ -29,7 +29,9 @@ def falsify(site, node):
     key, right = record_on(site, node)
     header = record_size(right), record_timestamp(right), record_log_index(right)
     wrong = pack_record(open_record(right).replace(b"right", b"wrong"), *header)
-    node.post(lambda: node.product.core.engine.write([(key, wrong)], sync=True))
+    node.post(
+        lambda: node.product.core.spawn(node.product.core.engine.write_durably([(key, wrong)]))
+    )
     site.world.has_broken_disks = True
     site.wait(1.0)
 

@@ -134,7 +134,7 @@ class Process:
         )
         return await HANDLERS[name](request, call)
 
-    def _deliver(self, key):
+    async def _deliver(self, key):
         if self.world.rng.random() < self.world.fault_rate:
             self.crash()
         if not self.is_dead:

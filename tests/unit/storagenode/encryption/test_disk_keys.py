@@ -1,5 +1,6 @@
 """A node's keys, and what they do to values."""
 
+import asyncio
 import os
 
 import pytest
@@ -30,15 +31,28 @@ FIRST, SECOND = (TableKey(public, b"wrapped", KeyName("arn"), "orders", "0") for
 
 class Disk:
     def __init__(self):
-        self.content = None
+        self.content = self.may_end = None
+        self._is_syncing = asyncio.Event()
 
     def start(self, *masters):
-        return DiskKeys(
-            self.content,
-            lambda content: setattr(self, "content", content),
-            lambda: masters,
-            os.urandom,
-        )
+        return DiskKeys(self.content, self._store, lambda: masters, os.urandom)
+
+    async def _store(self, content):
+        if self.may_end is not None:
+            self._is_syncing.set()
+            await self.may_end.wait()
+        self.content = content
+
+    async def hold(self, change):
+        """Return the task of a change once it syncs, which it does until `may_end` is set."""
+        self.may_end = asyncio.Event()
+        task = asyncio.create_task(change)
+        await self._is_syncing.wait()
+        return task
+
+
+def apply(keys, given, *held):
+    asyncio.run(keys.apply(given, lambda: held))
 
 
 def order(*keys, generation=1, master=OLD, secrets=SECRETS, is_locked=False):
@@ -53,8 +67,8 @@ def disk():
 @pytest.fixture
 def keys(disk):
     keys = disk.start(OLD, NEW)
-    keys.begin(is_empty=True)
-    keys.apply(order(FIRST), ())
+    asyncio.run(keys.begin(is_empty=True))
+    apply(keys, order(FIRST))
     return keys
 
 
@@ -72,7 +86,7 @@ def test_a_value_that_is_changed_moved_or_plain_is_damage(keys, key, is_locked):
     assert b"marked" not in value
     assert value != keys.cipher.encrypt(key, RECORD)
     assert keys.cipher.decrypt(key, value, False) == RECORD
-    keys.apply(order(FIRST, is_locked=is_locked), ())
+    apply(keys, order(FIRST, is_locked=is_locked))
     for at in range(len(value)):
         assert_damaged(keys.cipher, key, value[:at] + bytes([value[at] ^ 1]) + value[at + 1 :])
         assert_damaged(keys.cipher, key, value[: at + 1][: len(value) - 1])
@@ -114,28 +128,28 @@ def test_after_a_start_a_table_can_be_written_and_copied_before_it_can_be_read(d
 
 def test_a_node_keeps_a_secret_that_an_order_omits_and_forgets_it_when_the_table_is_locked(keys):
     value = keys.cipher.encrypt(KEYED, RECORD)
-    keys.apply(order(FIRST, secrets={}), ())
+    apply(keys, order(FIRST, secrets={}))
     assert keys.cipher.decrypt(KEYED, value, False) == RECORD
-    keys.apply(order(FIRST, is_locked=True), ())
+    apply(keys, order(FIRST, is_locked=True))
     assert not keys.secrets
     with pytest.raises(LockedRecord):
         keys.cipher.decrypt(KEYED, value, False)
 
 
 def test_an_outdated_order_removes_no_key_of_a_table_with_a_replica_here(keys):
-    keys.apply(order(FIRST, SECOND), ())
+    apply(keys, order(FIRST, SECOND))
     value = keys.cipher.encrypt(KEYED, RECORD)
     for old in (order(FIRST, secrets={}), KeyOrder()):
-        keys.apply(old, [300])
+        apply(keys, old, 300)
         assert keys.cipher.decrypt(KEYED, value, False) == RECORD
-    keys.apply(KeyOrder(), ())
+    apply(keys, KeyOrder())
     assert not keys.file.tables
 
 
 def test_values_outlive_rotations_of_the_node_key_and_the_master_key(disk, keys):
     value = keys.cipher.encrypt(OTHER, RECORD)
     assert keys.cipher.convert(OTHER, value) is None
-    keys.apply(order(FIRST, generation=2, master=NEW), ())
+    apply(keys, order(FIRST, generation=2, master=NEW))
     with pytest.raises(MasterKeyMissing, match=f"{NEW.key_id}, and this node has {OLD.key_id}"):
         disk.start(OLD)
     cipher = disk.start(NEW).cipher
@@ -144,7 +158,7 @@ def test_values_outlive_rotations_of_the_node_key_and_the_master_key(disk, keys)
 
 def test_a_node_that_lacks_the_new_master_key_says_so_and_keeps_the_old(disk, keys):
     keys = disk.start(OLD)
-    keys.apply(order(FIRST, master=NEW), ())
+    apply(keys, order(FIRST, master=NEW))
     assert (keys.problem, keys.file.master_key_id) == (
         f"lacks the master key {NEW.key_id}",
         OLD.key_id,
@@ -164,9 +178,9 @@ def test_the_key_file_survives_one_bad_sector(disk, keys):
 @pytest.mark.parametrize("has_table_key", [False, True])
 def test_lists_are_encrypted_and_read_as_single_records_are(disk, has_table_key):
     keys = disk.start(OLD)
-    keys.begin(is_empty=True)
+    asyncio.run(keys.begin(is_empty=True))
     if has_table_key:
-        keys.apply(order(FIRST), ())
+        apply(keys, order(FIRST))
     engine = EncryptingEngine(MemoryEngine(), keys.cipher)
     # A tombstone is stored as it is, and may look like an encrypted value.
     pairs = [(KEYED, RECORD), (OTHER, RECORD), (b"e", b""), (b"h", keys.cipher.node_head * 8)]
@@ -188,9 +202,50 @@ def test_a_snapshot_from_before_a_conversion_stays_readable(disk):
     keys = disk.start(OLD)
     engine = EncryptingEngine(MemoryEngine(), keys.cipher)
     engine.write([(OTHER, RECORD)])
-    keys.begin(is_empty=False)
+    asyncio.run(keys.begin(is_empty=False))
     snapshot = engine.snapshot()
-    keys.note_converted(1)
+    asyncio.run(keys.note_converted(1))
     assert snapshot.get(OTHER) == RECORD
     with pytest.raises(Corruption):
         engine.get(OTHER)
+
+
+def test_nothing_uses_a_new_key_while_its_file_is_synced(disk, keys):
+    async def run():
+        before = keys.file, keys.cipher.node_head, keys.key_for("other")
+        applying = await disk.hold(keys.apply(order(FIRST, generation=2, master=NEW), tuple))
+        assert (keys.file, keys.cipher.node_head, keys.key_for("other")) == before
+        disk.may_end.set()
+        await applying
+        assert keys.cipher.node_head > before[1]
+
+    asyncio.run(run())
+
+
+def test_a_replica_that_is_opened_while_its_table_s_key_is_dropped_stays_readable(disk, keys):
+    async def run():
+        applying = await disk.hold(keys.apply(KeyOrder(), tuple))
+        value = keys.cipher.encrypt(KEYED, RECORD)
+        disk.may_end.set()
+        await applying
+        assert disk.start(OLD).cipher.decrypt(KEYED, value, False) == RECORD
+
+    asyncio.run(run())
+
+
+def test_an_order_whose_caller_has_left_is_overtaken_by_no_later_one(disk, keys):
+    async def run():
+        first = await disk.hold(keys.apply(order(FIRST, generation=2), tuple))
+        first.cancel()
+        held, disk.may_end = disk.may_end, None
+        second = asyncio.create_task(keys.apply(order(FIRST, generation=3), tuple))
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert not second.done()
+        held.set()
+        await second
+        assert first.cancelled()
+        assert disk.start(OLD).file == keys.file
+        assert keys.file.generation == 3
+
+    asyncio.run(run())

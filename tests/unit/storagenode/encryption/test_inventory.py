@@ -1,8 +1,10 @@
 """All that a storage node stores says whether it is encrypted, and is so."""
 
 import ast
+import asyncio
 import inspect
 import os
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -48,8 +50,8 @@ def test_every_entry_of_a_data_directory_is_declared():
 
 @pytest.mark.parametrize("kind", KEY_KINDS)
 def test_a_kind_of_key_is_stored_as_it_declares(kind):
-    keys = DiskKeys(None, lambda _: None, lambda: [MasterKey.from_text("key")], os.urandom)
-    keys.begin(is_empty=True)
+    keys = DiskKeys(None, AsyncMock(), lambda: [MasterKey.from_text("key")], os.urandom)
+    asyncio.run(keys.begin(is_empty=True))
     encrypting, key = EncryptingEngine(MemoryEngine(), keys.cipher), kind + bytes(16)
     protection = KEY_KINDS[kind].protection
     encrypting.write([(key, VALUE)])

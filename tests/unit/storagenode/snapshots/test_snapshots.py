@@ -186,15 +186,13 @@ def test_a_replica_keeps_its_state_while_the_differences_are_few(
     assert rig.fetch()
 
 
-@pytest.mark.parametrize(("length", "is_synced"), [(100, False), (400, True)])
-def test_a_value_that_may_move_to_a_blob_file_is_durable_at_once(
-    tmp_path, monkeypatch, length, is_synced
-):
+def test_a_copy_of_values_that_may_move_to_blob_files_syncs_only_in_threads(tmp_path, monkeypatch):
     monkeypatch.setattr(installing, "BUFFER_BYTES", 1 << 20)
     rig = Transfers(tmp_path, filled("b"), filled("b", Journal()))
-    rig.source.written(put("c", text={"S": "x" * length}))
+    rig.source.written(put("c", text={"S": "x" * 1000}))
     assert rig.fetch()
-    assert (threading.current_thread() in rig.engine.stored.waited_in) is is_synced
+    assert rig.engine.stored.waited_in
+    assert threading.current_thread() not in rig.engine.stored.waited_in
 
 
 def test_a_snapshot_that_is_not_wanted_touches_nothing(tmp_path):
