@@ -173,6 +173,7 @@ async def _serve(flags: argparse.Namespace) -> None:
             "metrics": format_address(*observed.sockets[0].getsockname()[:2]),
         },
     )
+    system.set_serving(True)
     working = loop.create_task(admin.run())
     stopping = loop.create_task(stop.wait())
     await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)

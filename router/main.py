@@ -212,6 +212,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
 
+    system.set_serving(True)
     await stop.wait()
     log.info("router stops")
     await endpoints.stop(STOP_GRACE_S, router.refuse_waiting)

@@ -86,8 +86,30 @@ _F_FULLFSYNC: Final[int | None] = getattr(_fcntl, "F_FULLFSYNC", None)
 _NOT_SUPPORTED: Final = frozenset((errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL))
 
 
+_serving_threads: Final[set[int]] = set()
+
+
+def set_serving(is_serving: bool) -> None:
+    """Say whether this thread's loop serves. A loop that serves never syncs, since all its requests would wait.
+
+    It gives that to a thread, and takes no lock that a thread holds across a sync. A sync that it makes anyway
+    is done, and logged as the bug that it is.
+    """
+    (_serving_threads.add if is_serving else _serving_threads.discard)(threading.get_ident())
+
+
+def _check_off_loop() -> None:
+    if threading.get_ident() in _serving_threads:
+        import logging
+        import traceback
+
+        callers = " > ".join(frame.name for frame in traceback.extract_stack(limit=10)[:-1])
+        logging.getLogger(__name__).error("a sync on the serving loop: %s", callers)
+
+
 def sync_file(descriptor: int) -> None:
     """Make a file's content and metadata survive a power cut. Raises `OSError`."""
+    _check_off_loop()
     if _F_FULLFSYNC is not None:
         # The fsync of macOS leaves the data in the drive's cache.
         try:
@@ -103,6 +125,7 @@ def sync_file(descriptor: int) -> None:
 def sync_data(descriptor: int) -> None:
     """Sync a file as `sync_file` does, but possibly without metadata that reading does not need, such as times."""
     if _F_FULLFSYNC is None and hasattr(os, "fdatasync"):
+        _check_off_loop()
         os.fdatasync(descriptor)
     else:
         sync_file(descriptor)

@@ -117,7 +117,9 @@ def pytest_runtest_teardown(item: pytest.Item):
         return (yield)
     finally:
         if item.nodeid.startswith(DAMAGING) or item.get_closest_marker("damages"):
-            serving.take_alarms()
+            assert not [
+                each for each in serving.take_alarms() if each.startswith(serving.SYNC_ALARM)
+            ]
         else:
             serving.check()
 

@@ -1,4 +1,4 @@
-"""The check with which tests end: no replica has left service, and no storage node has failed a request.
+"""The check with which tests end: no replica has left service, no node has failed a request, no loop has synced.
 
 It reads what storage nodes log, so it costs one system call for each server, and it also sees a replica that has
 returned since. `LocalCluster` and `running_local` have their logs watched, and so has the process that imports this
@@ -20,11 +20,15 @@ ALARMS = (
     "background work failed",
 )
 """How the messages begin that no request may cause."""
+SYNC_ALARM = "a sync on the serving loop"
+"""What any process logs if it breaks the rule of `runtime.system.set_serving`."""
 SHOWN_BYTES = 3000
 """How much of a log is shown from an alarm on: enough for a traceback."""
 
 # In either format of the log. Other processes quote these words as the reason of a refusal.
-_ALARM = re.compile(rf'storagenode[\w.]*(?:: |", "message": ")(?:{"|".join(ALARMS)})'.encode())
+_ALARM = re.compile(
+    rf'storagenode[\w.]*(?:: |", "message": ")(?:{"|".join(ALARMS)})|{SYNC_ALARM}'.encode()
+)
 
 
 @dataclass

@@ -5,6 +5,7 @@ import os
 import resource
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from cli.up.ports import PortBook
 from runtime import system
 from storagenode.data_directory import DataDirectory
+from tests.support import serving
 
 
 @pytest.fixture
@@ -31,6 +33,23 @@ def full_sync_fails(monkeypatch, number):
     monkeypatch.setattr(system, "_fcntl", SimpleNamespace(fcntl=control))
     monkeypatch.setattr(os, "fsync", synced.append)
     return synced
+
+
+@pytest.mark.parametrize("sync", [system.sync_file, system.sync_data])
+def test_only_a_sync_on_the_thread_of_a_serving_loop_fails_tests(descriptor, caplog, sync):
+    sync(descriptor)
+    system.set_serving(True)
+    try:
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(sync, descriptor).result()
+        assert not caplog.messages
+        sync(descriptor)
+    finally:
+        system.set_serving(False)
+    sync(descriptor)
+    (message,) = caplog.messages
+    assert message.startswith(serving.SYNC_ALARM)
+    assert "test_only_a_sync" in message
 
 
 def test_a_file_system_without_full_sync_gets_fsync(monkeypatch, descriptor):
