@@ -1,4 +1,4 @@
-/* Makes calls on files fail when it is loaded before the other libraries. See faulty_disk.py. */
+/* Makes calls on files fail or wait when it is loaded before the other libraries. See faulty_disk.py. */
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <dlfcn.h>
@@ -19,6 +19,16 @@ static int read_link(const char *link, char *target, size_t size) {
     return length >= 0;
 }
 
+/* Wait until the rule is gone. Meanwhile a link in $FAULTY_RULES names the thread, this call and the file. */
+static void hold(const char *rules, const char *link, const char *rule, const char *path) {
+    static int calls;
+    char held[1024], current[1024];
+    snprintf(held, sizeof held, "%s/%d.%d.held", rules, gettid(), __sync_add_and_fetch(&calls, 1));
+    if (symlink(path, held)) abort();
+    while (read_link(link, current, sizeof current) && !strcmp(current, rule)) usleep(2000);
+    unlink(held);
+}
+
 /* The rules are the links 0, 1, ... in $FAULTY_RULES. Links take no descriptor, and are made in one step. */
 static int fails(const char *call, int fd, const char *path) {
     const char *rules = getenv("FAULTY_RULES");
@@ -35,6 +45,11 @@ static int fails(const char *call, int fd, const char *path) {
             path = opened;
         }
         if (fnmatch(pattern, path, 0)) continue;
+        if (!number) {
+            snprintf(link, sizeof link, "%s/%d", rules, index);
+            hold(rules, link, rule, path);
+            break;
+        }
         snprintf(link, sizeof link, "%s/%d.met", rules, index);
         if (symlink(path, link) == 0 || lasts) {
             errno = number;

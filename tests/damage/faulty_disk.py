@@ -1,4 +1,4 @@
-"""Makes chosen calls of a real process fail on chosen files, through `LD_PRELOAD`. Needs `cc`."""
+"""Makes chosen calls of a real process fail or wait on chosen files, through `LD_PRELOAD`. Needs `cc`."""
 
 import os
 import subprocess
@@ -6,12 +6,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+HOLD = 0
+"""In place of an `errno`: the call waits until its fault is replaced, and then goes on."""
+
 
 class Fault(NamedTuple):
     """A call that fails.
 
     Attributes:
-        number: Its `errno`.
+        number: Its `errno`, or `HOLD`.
         call: `create` (an open for writing), `open` (for reading), `list`, `read`, `write` or `sync`.
         pattern: The path, as in a shell, where `*` matches slashes too.
         lasts: Whether it fails every time, or once.
@@ -42,9 +45,14 @@ class FaultyDisk:
     def set(self, *faults: Fault) -> None:
         """Replace all faults."""
         for link in sorted(self._rules.iterdir()):
-            link.unlink()
+            if link.suffix != ".held":  # the call removes that when it goes on
+                link.unlink()
         self._faults = faults
         arm(*faults, rules=self._rules)
+
+    def held(self) -> frozenset[str]:
+        """A name for each call that waits now. It begins with the id of its thread and a dot."""
+        return frozenset(link.name for link in self._rules.glob("*.held"))
 
     def unmet(self) -> list[Fault]:
         """The faults that have failed no call yet."""

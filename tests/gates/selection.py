@@ -43,6 +43,7 @@ RULES = (
     ("timed", ("@timed",)),
     ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
     ("damage", ("damage/test_passing_errors.py", "damage/test_manual.py")),
+    ("damage", ("damage/test_held_syncs.py",)),
     ("deploy", ("deploy/", "packaging/")),
     (
         "programs",
