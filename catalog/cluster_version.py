@@ -18,11 +18,14 @@ SETTING: Final = "cluster_version"
 
 
 class Version(IntEnum):
-    """The cluster versions, each named after the first release that knows it."""
+    """The cluster versions, each named after the first release that knows it, or after what it brings."""
 
     RC2 = 1
     """1.0.0rc2, which names no version. A catalog without the setting has this one."""
     RC3 = 2
+    """Earlier builds of 1.0.0rc3."""
+    HIDDEN_KEYS = 3
+    """1.0.0rc3: a disk that encrypts also hides the keys of its engine (`storagenode.engines.hidden`)."""
 
 
 NEWEST: Final = max(Version)

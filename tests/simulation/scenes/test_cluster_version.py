@@ -94,6 +94,34 @@ def test_it_rises_a_minute_after_the_last_older_process_and_then_refuses_it(tmp_
         assert not router.product.catalog.is_ready
 
 
+def test_it_rises_from_the_version_of_an_earlier_build_and_then_refuses_that(
+    tmp_path, monkeypatch, caplog
+):
+    with calm_cluster(tmp_path, 0.0) as (world, cluster):
+        (router,) = cluster.routers
+        earlier = {router.name}
+
+        def introduced(hello, **own):
+            return replace(
+                hello, **own | ({"newest": Version.RC3} if hello.name in earlier else {})
+            )
+
+        monkeypatch.setattr(link, "replace", introduced)
+        monkeypatch.setattr(
+            registration, "raised", lambda _: SettingRow(SETTING, {"value": int(Version.RC3)})
+        )
+        create(cluster, "songs")
+        world.run(world.now + UPGRADED_S_MIN + MARGIN_S)
+        assert versions(cluster) == (Version.RC3, {Version.RC3})
+
+        router.end(machine=False)
+        world.run(world.now + UPGRADED_S_MIN + MARGIN_S)
+        assert versions(cluster) == (NEWEST, {NEWEST})
+        router.restart()
+        world.run(world.now + MARGIN_S)
+        assert f"refused the router {router.name}: it runs an earlier build of" in caplog.text
+
+
 def test_it_waits_for_a_node_that_is_down_and_a_later_node_adopts_it(tmp_path, old, caplog):
     with half_upgraded(tmp_path, old) as (world, cluster):
         old.clear()
