@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
 import msgspec
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from cli.client.spool import TemporaryKey
 from datamodel.compression import zstd
 from datamodel.items.items import Item
 
@@ -26,7 +26,6 @@ CHUNK_ITEMS_MAX: Final = 2000
 _LINK: Final = struct.Struct("<q")
 """Begins a chunk of items: the place of its group's chunk before it, or -1."""
 _LENGTH: Final = struct.Struct("<I")
-_NONCE_BYTES: Final = 12
 _decode_whole: Final = msgspec.json.Decoder().decode_lines
 _decode_names: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode_lines
 _decode_value: Final = msgspec.json.decode
@@ -39,7 +38,7 @@ class SealedFile:
     def __init__(self, folder: Path | None) -> None:
         """Create it in a folder; with None, where the system keeps temporary files."""
         self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115 - `close` closes it
-        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._key = TemporaryKey()
         self._lock = threading.Lock()
         self._end = 0
 
@@ -48,10 +47,10 @@ class SealedFile:
         self._file.close()
 
     def append(self, chunk: bytes) -> int:
-        """Store a chunk, and return its place. No place is written twice, so it serves as the nonce."""
+        """Store a chunk, and return its place."""
         with self._lock:
             place = self._file.seek(self._end)
-            sealed = self._cipher.encrypt(place.to_bytes(_NONCE_BYTES), chunk, None)
+            sealed = self._key.encrypt(chunk, b"%d" % place)
             self._end += self._file.write(_LENGTH.pack(len(sealed)) + sealed)
         return place
 
@@ -60,7 +59,7 @@ class SealedFile:
         with self._lock:
             self._file.seek(place)
             sealed = self._file.read(*_LENGTH.unpack(self._file.read(_LENGTH.size)))
-        return self._cipher.decrypt(place.to_bytes(_NONCE_BYTES), sealed, None)
+        return self._key.decrypt(sealed, b"%d" % place)
 
 
 def _pieces(lines: bytes, size: int) -> Iterator[bytes]:

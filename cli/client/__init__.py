@@ -14,7 +14,7 @@ writing.py           writes in batches
 replacing.py         one write that is done only if the item is exactly a known one
 transforms.py        the Python function of `--transform`
 exports.py           exports in a folder or a bucket
-spool.py             an encrypted temporary file
+spool.py             an encrypted temporary file, and the key of such files
 moves.py             the guard for tables that are being moved
 staging.py           the mark of a staging table, and the guards that read it
 replicator_state.py  what a replicator stores at its target

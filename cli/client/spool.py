@@ -2,24 +2,52 @@
 
 import io
 import secrets
+import struct
 import tempfile
-from typing import IO, Any
+from typing import IO, Any, Final
 
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+_NONCE_BYTES: Final = 12
+_LENGTH: Final = struct.Struct("<I")
+
+
+class TemporaryKey:
+    """A new key of AES-256-GCM, for what one command keeps in a temporary file.
+
+    Each nonce comes from the kernel. A counter would repeat in a virtual machine that is set back with its memory.
+    """
+
+    def __init__(self) -> None:
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
+
+        self._aes = AESGCM(secrets.token_bytes(32))
+
+    def encrypt(self, plain: bytes, context: bytes = b"") -> bytes:
+        """Return nonce, ciphertext and tag. The tag also covers `context`."""
+        nonce = secrets.token_bytes(_NONCE_BYTES)
+        return nonce + self._aes.encrypt(nonce, plain, context)
+
+    def decrypt(self, sealed: bytes, context: bytes = b"") -> bytes:
+        """Return what `encrypt` was given. Raises `OSError` for anything else."""
+        from cryptography.exceptions import InvalidTag
+
+        try:
+            return self._aes.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], context)
+        except (InvalidTag, ValueError):
+            raise OSError("a temporary file is damaged") from None
 
 
 class Spool(io.RawIOBase):
     """Is written once with `append`, and then read once through `reader`. Methods raise `OSError`."""
 
     def __init__(self) -> None:
-        # Each file has its own key, so the counter may begin at zero.
-        cipher = Cipher(algorithms.AES(secrets.token_bytes(32)), modes.CTR(bytes(16)))
-        self._encryptor, self._decryptor = cipher.encryptor(), cipher.decryptor()
+        self._key = TemporaryKey()
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 - see close()
+        self._unread = io.BytesIO()
 
     def append(self, data: bytes) -> None:
         """Add bytes at the end."""
-        self._file.write(self._encryptor.update(data))
+        sealed = self._key.encrypt(data, b"%d" % self._file.tell())
+        self._file.write(_LENGTH.pack(len(sealed)) + sealed)
 
     def reader(self) -> IO[bytes]:
         """Return the content from its start. Closing that removes the file."""
@@ -32,9 +60,13 @@ class Spool(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         """Fill the buffer with the next bytes, and return their number."""
-        data = self._decryptor.update(self._file.read(len(buffer)))
-        buffer[: len(data)] = data
-        return len(data)
+        while not (count := self._unread.readinto(buffer)):
+            place = self._file.tell()
+            if not (length := self._file.read(_LENGTH.size)):
+                break
+            sealed = self._file.read(*_LENGTH.unpack(length))
+            self._unread = io.BytesIO(self._key.decrypt(sealed, b"%d" % place))
+        return count
 
     def close(self) -> None:
         """Remove the file."""

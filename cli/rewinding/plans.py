@@ -10,21 +10,19 @@ import secrets
 import sqlite3
 import threading
 from collections.abc import Iterable
-from itertools import count
 from typing import Any, Final, NamedTuple
 
 import msgspec
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cli.backups.past import Change
 from cli.client.replacing import ABSENT, digest_or_absent
+from cli.client.spool import TemporaryKey
 from cli.rewinding.deciding import WRITES, Outcome, Rules
 from cli.rewinding.report import Report
 from cli.rewinding.starts import Start
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 
 CACHE_KIB: Final = 64 << 10
-_NONCE_BYTES: Final = 12
 
 
 class Write(NamedTuple):
@@ -57,8 +55,7 @@ class Plan:
         self._lock = threading.Lock()
         self._rows: sqlite3.Cursor | None = None
         self._hash_key = secrets.token_bytes(32)
-        self._cipher = AESGCM(AESGCM.generate_key(256))
-        self._nonces = count()
+        self._key = TemporaryKey()
         self._database = sqlite3.connect("", check_same_thread=False)
         self._database.executescript(
             f"PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA cache_size = -{CACHE_KIB};"
@@ -139,13 +136,10 @@ class Plan:
         return hmac.digest(self._hash_key, key, "sha256")
 
     def _row(self, key: bytes, *values: object) -> tuple[bytes, bytes]:
-        nonce = next(self._nonces).to_bytes(_NONCE_BYTES)
-        sealed = self._cipher.encrypt(nonce, msgspec.msgpack.encode(values), None)
-        return self._place(key), nonce + sealed
+        return self._place(key), self._key.encrypt(msgspec.msgpack.encode(values))
 
     def _unsealed(self, sealed: bytes) -> Any:
-        plain = self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], None)
-        return msgspec.msgpack.decode(plain)
+        return msgspec.msgpack.decode(self._key.decrypt(sealed))
 
     def _latest(self, key: bytes, spoiled: Item | None, expected: str) -> tuple[str, bool]:
         """Return an item's digest now, and whether it was written after the period that is undone."""

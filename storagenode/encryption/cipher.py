@@ -5,11 +5,16 @@
                          · CRC-32 of the engine key and all before
 
 No plain record begins with C1. The associated data is a value's engine key, or a block's place. The checksum lets a
-node verify and copy a table that it cannot read. Nonces count up from 95 random bits, drawn anew by each process.
-So an old image of the disk repeats none, and the limit of 2^32 random nonces for a key does not apply.
+node verify and copy a table that it cannot read.
+
+A virtual machine can be set back or cloned with its memory, so no nonce comes from a state in this process. Each
+call asks the kernel for 96 bits, and the values of one batch count up from those. It asks only when it has all the
+plaintext: two continuations from within a call then encrypt the same bytes, which shows nothing. These are random
+nonces in the sense of NIST SP 800-38D 8.2.2. Among 2^32 of them, about as many as a full disk holds, the chance of
+a repeat is below 2^-32.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -41,6 +46,7 @@ RECORD_KINDS: Final = kinds_with(Protection.RECORD)
 # Offsets into the two formats above. A head ends at `_HEAD`, and the ciphertext begins at `_BODY`. The first
 # `_TABLE_NAME` bytes name a table key, whichever ephemeral key follows.
 _NONCE_SIZE: Final = 12
+_NONCES: Final = 1 << 8 * _NONCE_SIZE
 _NODE_HEAD: Final = 4
 _NODE_BODY: Final = _NODE_HEAD + _NONCE_SIZE
 _NODE_VALUE_MIN: Final = _NODE_BODY + 16  # with its tag; a plain token's record is shorter
@@ -72,7 +78,7 @@ class DiskCipher:
         self.is_used = False
         self.allows_plain = True
         self.node_head = b""
-        self._nonces: Iterator[int] = iter(())
+        self._random_bytes: Callable[[int], bytes]  # comes with the keys
         self._failures: tuple[type[Exception], ...] = ()
         self._node_keys: dict[bytes, AESGCM] = {}  # by head
         # By table id, the head and the AES key with which this process encrypts. The key is derived from the
@@ -96,13 +102,12 @@ class DiskCipher:
             node_keys: The disk's node keys, the newest last.
             tables: The public halves of each table's keys by table id, the newest last.
             secrets: The secret halves that this node has, by public half. Without one, a table can only be written.
-            random_bytes: The source of nonces and ephemeral keys.
+            random_bytes: The source of nonces and ephemeral keys. It must keep no state in this process.
         """
         from cryptography.exceptions import InvalidTag  # slow to import
 
-        if not self.is_used:
-            self._nonces = count(int.from_bytes(random_bytes(_NONCE_SIZE), "big") >> 1)
-            self._failures = InvalidTag, ValueError, DecryptionError
+        self._random_bytes = random_bytes
+        self._failures = InvalidTag, ValueError, DecryptionError
         self._node_keys = {
             NODE_MARK + n.to_bytes(2, "big"): _aes(key) for n, key in enumerate(node_keys)
         }
@@ -128,7 +133,7 @@ class DiskCipher:
         """Encrypt with the newest node key. Without one, return `data` itself."""
         if not (head := self.node_head):
             return data
-        nonce = next(self._nonces).to_bytes(_NONCE_SIZE)
+        nonce = self._random_bytes(_NONCE_SIZE)
         return head + nonce + self._node_keys[head].encrypt(nonce, data, place)
 
     def decrypt_block(self, block: bytes, place: bytes) -> bytes | None:
@@ -147,6 +152,11 @@ class DiskCipher:
 
         `record` is plain, or comes from another node's `export` and is still under a table key.
         """
+        if not self.is_used:
+            return record
+        return self._encrypt(key, record, self._random_bytes(_NONCE_SIZE))
+
+    def _encrypt(self, key: bytes, record: bytes, nonce: bytes) -> bytes:
         if self._writers and key[0] in RECORD_KINDS:
             if record.startswith(TABLE_MARK):
                 # The sender may have used an older table key, so encrypt the record anew. If this node cannot
@@ -156,27 +166,33 @@ class DiskCipher:
                 except (Corruption, LockedRecord):
                     return record
             if (writer := self._writers.get(_table_of(key, record))) is not None:
-                nonce = next(self._nonces).to_bytes(_NONCE_SIZE)
                 value = writer[0] + nonce + writer[1].encrypt(nonce, record, key)
                 return value + crc32(value, crc32(key)).to_bytes(4, "big")
-        return self.encrypt_block(record, key)
+        head = self.node_head
+        return head + nonce + self._node_keys[head].encrypt(nonce, record, key) if head else record
 
     def encrypt_all(self, mutations: Iterable[Mutation]) -> list[Mutation]:
         """Return mutations as they are stored: `encrypt` is applied to the values of `ENCRYPTED_KINDS`."""
         head, kinds = self.node_head, ENCRYPTED_KINDS
+        batch = list(mutations)
+        if not self.is_used:
+            return batch
+        first = int.from_bytes(self._random_bytes(_NONCE_SIZE))
+        nonces = count(min(first, _NONCES - len(batch)))
         if self._writers or not head:
-            encrypt = self.encrypt
             return [
-                (key, encrypt(key, value) if value and key[0] in kinds else value)
-                for key, value in mutations
+                (key, self._encrypt(key, value, next(nonces).to_bytes(_NONCE_SIZE)))
+                if value and key[0] in kinds
+                else (key, value)
+                for key, value in batch
             ]
         # With the node key alone, a value needs no call of a Python function.
-        seal, nonces = self._node_keys[head].encrypt, self._nonces
+        seal = self._node_keys[head].encrypt
         return [
             (key, head + (nonce := next(nonces).to_bytes(_NONCE_SIZE)) + seal(nonce, value, key))
             if value and key[0] in kinds
             else (key, value)
-            for key, value in mutations
+            for key, value in batch
         ]
 
     def decrypt_all(

@@ -23,6 +23,7 @@ from typing import IO, Final, NamedTuple, TypeAlias
 import msgspec
 
 from cli.base.failures import CommandFailed
+from cli.client.spool import TemporaryKey
 
 BUCKETS: Final = 256
 """One for each value of a byte of the hash."""
@@ -36,7 +37,6 @@ _PAIR_BYTES: Final = 300
 _ENTRY: Final = struct.Struct("<BBI")  # side, size of the digest, size of the key
 _PLACE: Final = struct.Struct("<QI")  # offset and size of a block
 _NO_BLOCK: Final = (0, 0)
-_NONCE_BYTES: Final = 12
 
 
 class Side(IntEnum):
@@ -98,13 +98,10 @@ class Digests:
 
     def __init__(self, level: int = 0) -> None:
         """Create it empty. `level` counts how often the entries were spread before, and selects the hash."""
-        # A copy that `Sum` proves starts faster without this library.
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
         self._level = level
         self._buffers = [bytearray() for _ in range(BUCKETS)]
         self._last_blocks = [_NO_BLOCK] * BUCKETS
-        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._key = TemporaryKey()
         self._file: IO[bytes] | None = None
         self._file_bytes = 0
         self._lock = threading.Lock()
@@ -140,7 +137,7 @@ class Digests:
     def _write_block(self, bucket: int) -> None:
         offset = self._file_bytes
         plain = _PLACE.pack(*self._last_blocks[bucket]) + self._buffers[bucket]
-        block = self._cipher.encrypt(_nonce(offset), plain, None)
+        block = self._key.encrypt(plain, b"%d" % offset)
         try:
             if self._file is None:
                 self._file = tempfile.TemporaryFile(prefix="quorate-compare-")  # noqa: SIM115 - see close()
@@ -154,24 +151,17 @@ class Digests:
         self._buffers[bucket].clear()
 
     def _entries(self, bucket: int) -> Iterator[Entry]:
-        from cryptography.exceptions import InvalidTag
-
         yield from _unpacked(bytes(self._buffers[bucket]), 0)
         offset, size = self._last_blocks[bucket]
         while size:
             assert self._file is not None
             try:
                 self._file.seek(offset)
-                plain = self._cipher.decrypt(_nonce(offset), self._file.read(size), None)
-            except (OSError, InvalidTag) as error:
-                raise _file_failure(str(error) or "it is damaged") from error
+                plain = self._key.decrypt(self._file.read(size), b"%d" % offset)
+            except OSError as error:
+                raise _file_failure(str(error)) from error
             offset, size = _PLACE.unpack_from(plain)
             yield from _unpacked(plain, _PLACE.size)
-
-
-def _nonce(offset: int) -> bytes:
-    """Return a block's nonce. No two blocks of a file have the same offset, and each file has its own key."""
-    return offset.to_bytes(_NONCE_BYTES)
 
 
 def _file_failure(reason: str) -> CommandFailed:

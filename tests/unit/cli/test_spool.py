@@ -13,5 +13,5 @@ def test_the_content_comes_back_and_never_lies_readable_on_the_disk(tmp_path, mo
         spool.append(part)
     with spool.reader() as data:
         assert data.read(5) + data.read() == b"".join(parts)
-    assert len(path.read_bytes()) == len(b"".join(parts))
+    assert len(path.read_bytes()) == len(b"".join(parts)) + 32 * len(parts)
     assert b"secret" not in path.read_bytes()
