@@ -1,4 +1,10 @@
-"""Opens LevelDB, after mending what a crash has left in its own log and its manifest."""
+"""Opens LevelDB, after mending what a crash has left in its own log and its manifest.
+
+The store then holds a prefix of the batches that were written. A power cut may empty a log wholly and keep the next
+one. That can be told only from a writer that never ends an empty log, as `LevelEngine` does not. Releases up to
+1.0.0rc2 do, and their next log may hold synced writes. So the file `FILLED` names the manifest under which the rule
+holds. LevelDB begins a new manifest at each start, also at that of an older release.
+"""
 
 import logging
 from pathlib import Path
@@ -13,6 +19,7 @@ from storagenode.engines.leveldb_cursors import failure
 log = logging.getLogger(__name__)
 
 _SCRATCH = "unmapped"  # a directory that LevelDB takes no notice of
+_FILLED = "FILLED"
 
 
 def open_database(directory: Path, **options: object) -> Any:
@@ -28,10 +35,9 @@ def open_database(directory: Path, **options: object) -> Any:
     try:
         leveldb_erasure.finish_erasure(directory)
         first_log = leveldb_log.first_log(directory)
-        if cut := leveldb_log.cut_repeats(directory, first_log):
-            log.warning(
-                "the engine's own log repeats itself and is cut there", extra={"files": cut}
-            )
+        is_filled = _has_filled_logs(directory)
+        if cut := leveldb_log.cut_to_prefix(directory, first_log, ends_no_empty_log=is_filled):
+            log.warning("the engine's own log breaks off and is cut there", extra={"files": cut})
         try:
             return _open_as_it_is(directory, options)
         except plyvel().CorruptionError as error:
@@ -52,10 +58,19 @@ def open_database(directory: Path, **options: object) -> Any:
         raise failure(error, context) from error
 
 
+def _has_filled_logs(directory: Path) -> bool:
+    try:
+        return (directory / _FILLED).read_bytes() == (directory / "CURRENT").read_bytes()
+    except FileNotFoundError:
+        return False
+
+
 def _open_as_it_is(directory: Path, options: dict[str, object]) -> Any:
     database = plyvel().DB(str(directory), paranoid_checks=True, **options)
     try:
         system.sync_directory(directory)  # LevelDB has replaced `CURRENT`, and does not sync that
+        current = (directory / "CURRENT").read_bytes()
+        durable.write_file(directory / _FILLED, current, draft=f"{_FILLED}.new")
     except OSError:
         database.close()
         raise

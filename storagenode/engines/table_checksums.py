@@ -75,3 +75,13 @@ class TableChecksums:
         if known != self._crc:
             raise EngineDamage(f"table {self._number} in {self._directory} is not what it was")
         self._offset = 0
+
+
+def table_size(directory: Path, number: int) -> int | None:
+    """Return the length of a table's file; None if there is none."""
+    for suffix in ("ldb", "sst"):
+        try:
+            return (directory / f"{number:06d}.{suffix}").stat().st_size
+        except FileNotFoundError:
+            continue
+    return None

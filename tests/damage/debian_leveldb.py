@@ -6,7 +6,6 @@ import subprocess
 import sysconfig
 from pathlib import Path
 
-from storagenode.engines import leveldb_log
 from storagenode.engines.engine import DATA
 from storagenode.engines.leveldb_engine import LevelEngine
 from tests.damage import harm
@@ -25,16 +24,6 @@ def build(folder: Path) -> str:
     files = [*package.glob("*.cpp"), "-lleveldb", "-o", package / "_plyvel.so"]
     subprocess.run(["g++", "-w", "-shared", "-fPIC", *headers, *files], check=True)
     return os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
-
-
-def repeat_log_behind_zeros(directory: Path) -> None:
-    """LevelDB skips the zeros and aborts on the repeated records, while it opens."""
-    engine = LevelEngine(directory)
-    engine.write([(DATA + b"repeated", b"x")])
-    engine.close()
-    (log,) = directory.glob("*.log")
-    data = log.read_bytes()
-    log.write_bytes(data.ljust(leveldb_log.BLOCK_BYTES, b"\0") + data)
 
 
 def swap_blocks(directory: Path) -> None:

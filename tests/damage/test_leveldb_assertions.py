@@ -59,9 +59,9 @@ def test_a_log_is_cut_where_it_repeats_itself_and_nowhere_else(tmp_path, value_b
     engine.write([(b"dc", b"3" * value_bytes)])
     engine.close()
     sound = log.read_bytes()
-    assert leveldb_log.cut_repeats(tmp_path, 0) == []
+    assert leveldb_log.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == []
     log.write_bytes(sound + first)
-    assert leveldb_log.cut_repeats(tmp_path, 0) == [log.name]
+    assert leveldb_log.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == [log.name]
     assert log.read_bytes() == sound
 
 
@@ -153,20 +153,14 @@ def files_of(folder):
 
 
 @pytest.mark.needs("g++")
-@pytest.mark.parametrize(
-    ("damage", "place"),
-    [
-        (debian_leveldb.repeat_log_behind_zeros, "SkipList"),
-        (debian_leveldb.swap_blocks, "TableBuilder"),
-    ],
-)
-def test_an_abort_at_the_opening_or_in_a_compaction_is_damage(
-    debians_leveldb, directory, damage, place
-):
-    damage(directory.engine)
+def test_an_abort_in_a_compaction_is_damage(debians_leveldb, directory):
+    debian_leveldb.swap_blocks(directory.engine)
     before = files_of(directory.engine)
     for _ in range(2):  # as with --keep-damaged
-        with pytest.raises(EngineDamage, match=place), crashes.watching_for_crashes(directory):
+        with (
+            pytest.raises(EngineDamage, match="TableBuilder"),
+            crashes.watching_for_crashes(directory),
+        ):
             pass
     assert files_of(directory.engine) == before
 

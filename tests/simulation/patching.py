@@ -1,10 +1,10 @@
 """Parts of the product replaced for a while: how a rule is switched off."""
 
 import inspect
-import sys
 import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import ModuleType
 
 Patch = tuple[object, str, object]  # owner (a class or module), name, value
 
@@ -22,12 +22,12 @@ def mutated(patches: tuple[Patch, ...]) -> Iterator[None]:
             setattr(owner, name, value)
 
 
-def rewritten(owner: type, method: str, old: str, new: str) -> Patch:
-    """A method whose source has `new` in place of the first `old`."""
+def rewritten(owner: type | ModuleType, method: str, old: str, new: str) -> Patch:
+    """A method, or a module's function, whose source has `new` in place of the first `old`."""
     source = textwrap.dedent(inspect.getsource(getattr(owner, method)))
     assert old in source, f"{owner.__name__}.{method} has moved on"
     changed: dict[str, object] = {}
-    exec(source.replace(old, new, 1), vars(sys.modules[owner.__module__]), changed)
+    exec(source.replace(old, new, 1), vars(inspect.getmodule(owner)), changed)
     return owner, method, changed[method]
 
 

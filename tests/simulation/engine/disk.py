@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from runtime import system
+from storagenode.engines import leveldb_log
 from storagenode.engines.blobs.directory import SUFFIX, FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
@@ -92,13 +93,39 @@ def has_failed_sync(error: BaseException | None) -> bool:
 
 
 def _appended_files(path: Path) -> list[Path]:
-    """Return LevelDB's newest log, and the blob files with the newest first."""
-    return sorted(path.glob("*.log"))[-1:] + sorted(path.glob(f"{BLOBS}/*"), reverse=True)
+    """Return LevelDB's logs, and the blob files with the newest first."""
+    return sorted(path.glob("*.log")) + sorted(path.glob(f"{BLOBS}/*"), reverse=True)
+
+
+def _begin_another_log(path: Path, history: History, rng: random.Random) -> None:
+    """Move the last unsynced batches of the only log into a new one, as if LevelDB had just begun a flush.
+
+    A real flush is over too soon for many kills to meet it.
+    """
+    if len(logs := list(path.glob("*.log"))) != 1:
+        return
+    data, synced = logs[0].read_bytes(), history.synced.get(logs[0].name, 0)
+    ends = [end for end, _, _ in leveldb_log._batches(data)]
+    if not (cuts := [end for end in ends[:-1] if end >= synced]):
+        return
+    cut, batch, new = rng.choice(cuts[-30:]), b"", bytearray()
+    for end, kind, fragment in leveldb_log._records(data, is_verified=False):
+        batch = fragment if kind in (leveldb_log.FULL, leveldb_log._FIRST) else batch + fragment
+        if end > cut and end in ends:
+            if len(new) + len(batch) > leveldb_log.BLOCK_BYTES - leveldb_log.HEADER.size:
+                break  # the power cut takes the rest
+            new += leveldb_log._record(leveldb_log.FULL, batch)
+    numbers = [int(each.stem) for each in path.iterdir() if each.stem.isdecimal()]
+    logs[0].write_bytes(data[:cut])
+    (path / f"{max(numbers) + 1:06d}.log").write_bytes(new)
+    took_effect("a power cut meets two logs of LevelDB")
 
 
 def cut_power(path: Path, history: History, rng: random.Random) -> None:
     """Take some of the unsynced bytes from the end of each file, and perhaps leave other bytes there."""
     history.safe = history.durable
+    if rng.random() < 0.5:
+        _begin_another_log(path, history, rng)
     for file in _appended_files(path):
         data, synced = file.read_bytes(), history.synced.get(file.name, 0)
         if synced < len(data):

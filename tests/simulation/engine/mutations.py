@@ -1,6 +1,7 @@
 """Planted bugs that the simulation of the engine must find."""
 
 from storagenode.encryption.engine import EncryptingEngine
+from storagenode.engines import leveldb_log
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.directory import FileDirectory
@@ -139,6 +140,13 @@ REWRITES = {
         "return; flush, logs = ",
     ),
     "a blob file is not synced": ("EngineDamage", FileDirectory, "append", "system.sync_data", ""),
+    "a log counts behind a gap": (
+        "no-prefix",
+        leveldb_log,
+        "cut_to_prefix",
+        "expected not in (None, sequence)",
+        "sequence < (expected or 0)",
+    ),
     "a batch is written key by key": (
         "no-prefix",
         LevelEngine,
