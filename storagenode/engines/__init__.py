@@ -5,4 +5,5 @@ raft. Read `engine.py` first: it states what every engine guarantees.
 
     blobs/       keeps large values in files beside LevelDB
     cold_reads/  lets reads that wait for the disk do so in threads
+    hidden/      hides the keys from whoever reads the disk
 """

@@ -64,6 +64,7 @@ class WriteBudget:
     Attributes:
         waits: How often the budget ran out.
         bulk_turn: The lock held for each step of `bulk_writes.write_paced`.
+        writer_turn: The lock held while values or records move in the store, or a write is done in steps.
         jobs: The scheduler of the node that has the engine. All long work on the engine takes its turns there.
     """
 
@@ -81,6 +82,7 @@ class WriteBudget:
         "bulk_turn",
         "jobs",
         "waits",
+        "writer_turn",
     )
 
     def __init__(self) -> None:
@@ -93,6 +95,7 @@ class WriteBudget:
         self._pause: asyncio.TimerHandle | None = None
         self._on_budget: Callable[[], None] = lambda: None
         self.bulk_turn = asyncio.Lock()
+        self.writer_turn = asyncio.Lock()
         self.jobs = UNPACED
 
     def keep(
