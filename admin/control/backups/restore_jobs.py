@@ -6,8 +6,8 @@
                     fill:    several ranges of keys are written at once, each in order; the job notes how far
                     settle:  the table holds exactly as much as was read, and its indexes are whole
 
-The new table has its source's secret, so the items come in its own order. Those with plain keys get new keys, and
-are sorted in rounds (`sorting.py`). The job then notes the last old key of each round.
+The new table has its source's secret, so the items come in its own order. Those of a time before the source's
+key conversion get new keys, and are sorted in rounds (`sorting.py`). The job then notes each round's last old key.
 
 `fill` leaves out erased items, and counts them. If an erasure comes meanwhile, `settle` reads the source again and
 deletes them. It also gives the table its ancestors.

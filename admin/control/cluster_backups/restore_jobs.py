@@ -61,7 +61,7 @@ from runtime.access.identities import Identities
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
-from runtime.cluster.new_tables import creation, new_secret, numbered, with_secret
+from runtime.cluster.new_tables import creation, in_order_of, numbered
 from runtime.cluster.quotas import check_new_table, fetch_counter, quotas_in
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
@@ -89,7 +89,7 @@ def draft_of(planned: PlannedTable, now_ms: int) -> TableRow:
     )
     asked = table_request(request, source)
     draft = new_table(asked, planned.name, table_id=0, uuid=planned.uuid, now_ms=now_ms)
-    draft = replace(with_secret(draft, source.key_schema.secret), is_loading=True)
+    draft = replace(in_order_of(draft, source), is_loading=True)
     return draft if planned.attachments is None else with_first_settings(draft, source)
 
 
@@ -251,11 +251,6 @@ class RestoreJobs:
         draft = replace(
             draft_of(planned, now_ms), encryption=await restored_key(planned, self._table_keys)
         )
-        source = table_of_text(planned.source)
-        # Under its own name a strong table stays the same one, whose key schema the regions have.
-        if not source.key_schema.secret and (source.strong is None or source.name != planned.name):
-            secret = new_secret(self._context.random_bytes, is_in_memory=False)
-            draft = with_secret(draft, secret)
         counter, view = await fetch_counter(self._catalog), self._catalog.view
         try:
             check_new_table(view, draft, self._context.region, quotas_in(view).without_defaults())

@@ -29,7 +29,13 @@ from tests.local.backups.bucket_jobs import (
 )
 from tests.local.backups.operators import ACCOUNT, operated
 from tests.local.backups.test_archives import DAY, a_moment, metric, passes_until, restored, switch
-from tests.local.backups.test_secrets import assert_is_whole, filled, plain_keys, secret_of
+from tests.local.backups.test_secrets import (
+    assert_goes_on,
+    assert_is_whole,
+    filled,
+    plain_keys,
+    secret_of,
+)
 from tests.local.database import Refused, on_loop, started
 from tests.local.rewinding.past.reading import reading
 from tests.local.strong_tables import test_backups_across_clusters as strong
@@ -139,6 +145,33 @@ async def test_the_past_is_read_with_the_keys_of_its_time():
             await table.changes(first, fourth)
 
 
+@on_loop
+async def test_the_refusal_of_old_positions_travels_with_every_restore(tmp_path):
+    async def check(database, name):
+        with pytest.raises(Refused, match="Begin again"):
+            await database.call("Scan", TableName=name, ExclusiveStartKey=old["LastEvaluatedKey"])
+        await assert_goes_on(database, name, new)
+
+    async with operated(tmp_path) as cluster:
+        db = cluster.database
+        await filled(db, is_plain=True)
+        old, before = await db.on_table("Scan", Limit=20), await a_moment(db)
+        await convert(db)
+        new = await db.on_table("Scan", Limit=20)
+        arn = (await db.on_table("CreateBackup", BackupName="later"))["BackupDetails"]["BackupArn"]
+        await settle(db)
+        await db.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName="backup")
+        asked = {"SourceTableName": "items", "RestoreDateTime": before}
+        await db.call("RestoreTableToPointInTime", TargetTableName="earlier", **asked)
+        await settle(db)
+        for name in ("backup", "earlier"):
+            await check(db, name)
+        await cluster.done("backup", "nightly")
+    async with operated(tmp_path) as cluster:
+        await cluster.done("restore", "nightly")
+        await check(cluster.database, "items")
+
+
 def denying(action):
     deny = {"Effect": "Deny", "Principal": {"AWS": ACCOUNT}, "Action": f"dynamodb:{action}"}
     return json.dumps({"Version": "2012-10-17", "Statement": [deny | {"Resource": TABLE_ARN}]})
@@ -173,7 +206,7 @@ async def test_another_cluster_restores_both_sides_with_the_present_policy(tmp_p
             "--to",
             "early",
         )
-        assert secret_of(new.database, "early") not in (b"", secret)
+        assert secret_of(new.database, "early") == b""
         policy = await new.call(
             "GetResourcePolicy", ResourceArn=TABLE_ARN.replace("items", "early")
         )

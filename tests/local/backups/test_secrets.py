@@ -1,4 +1,4 @@
-"""Tables' secrets in backups: they travel with them, and items with plain keys get new keys on their way back."""
+"""Tables' secrets in backups: they travel with them, so a restore keeps its source's order."""
 
 import asyncio
 import json
@@ -9,6 +9,7 @@ import pytest
 from admin.control.backups import loads, restore_jobs, sorting
 from catalog.backups.rows import RestoreRow
 from catalog.rows import SettingRow
+from router.operations.backups import restoring
 from router.tables import management
 from runtime.archive import formats
 from runtime.cluster.catalog import insert
@@ -59,7 +60,7 @@ async def assert_is_whole(database, name, index="byg", items=ITEMS):
 
 @pytest.mark.parametrize("is_plain", [False, True])
 @on_loop
-async def test_a_restore_keeps_the_secret_or_gives_one(tmp_path, monkeypatch, is_plain):
+async def test_a_stored_position_goes_on_in_every_restored_table(tmp_path, monkeypatch, is_plain):
     sorts, real = [], restore_jobs.next_round
     monkeypatch.setattr(restore_jobs, "next_round", lambda size: sorts.append(size) or real(size))
     async with operated(tmp_path, "--data-dir", str(tmp_path / "data")) as cluster:
@@ -77,13 +78,26 @@ async def test_a_restore_keeps_the_secret_or_gives_one(tmp_path, monkeypatch, is
         restored = {"renamed": "other", "bare": "", "latest": "byg", "commanded": "byg"}
         for name, index in restored.items():
             await assert_is_whole(database, name, index)
-        secrets = {secret_of(database, name) for name in (*restored, "items")}
-        assert (len(secrets), len(sorts)) == ((5, 4) if is_plain else (1, 0))
+        first = await database.on_table("Scan", Limit=20)
+        for name in restored:
+            await assert_goes_on(database, name, first)
+        assert not sorts
+        await cluster.done("backup", "nightly")
+    async with operated(tmp_path) as new:
+        await new.done("restore", "nightly")
+        await assert_goes_on(new.database, "items", first)
+
+
+async def assert_goes_on(database, name, first):
+    """A Scan of `items` that has got this first page gets exactly the other items from a table."""
+    rest = await database.call("Scan", TableName=name, ExclusiveStartKey=first["LastEvaluatedKey"])
+    assert sorted(first["Items"] + rest["Items"], key=str) == sorted(ITEMS, key=str), name
 
 
 @pytest.mark.parametrize("crash_at", [1, 3, 6])
 @on_loop
-async def test_a_restore_of_plain_keys_goes_on_after_its_last_round(monkeypatch, crash_at):
+async def test_a_restore_under_another_secret_goes_on_after_its_last_round(monkeypatch, crash_at):
+    monkeypatch.setattr(restoring, "in_order_of", lambda draft, _source: draft)
     monkeypatch.setattr(base_copies, "PART_BYTES", 100)
     monkeypatch.setattr(base_copies, "SLICE_RECORDS", 2)
     monkeypatch.setattr(management, "HOLD_S", 0)
