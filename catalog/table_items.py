@@ -138,6 +138,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["format"] = number(3)
     if row.former_uuid:
         item["former_uuid"] = text(row.former_uuid)
+    if row.kept_uuid:
+        item["kept_uuid"] = text(row.kept_uuid)
     if row.lineage != NO_LINEAGE:
         item["lineage"] = text(msgspec.json.encode(row.lineage).decode())
     if row.may_have_old_scans:
@@ -314,6 +316,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         is_warm_asked="is_warm_asked" in item,
         erasing=_parse_erasing(item["erasing"]["S"]) if "erasing" in item else (),
         former_uuid=item["former_uuid"]["S"] if "former_uuid" in item else "",
+        kept_uuid=item["kept_uuid"]["S"] if "kept_uuid" in item else "",
         lineage=_parse_json(item, "lineage", Lineage) or NO_LINEAGE,
         may_have_old_scans="may_have_old_scans" in item,
         converts_to=integer_or(item, "converts_to", 0),

@@ -47,6 +47,7 @@ from admin.triggers.targets.mapping import MappingTarget
 from admin.triggers.waiting import LONG_WAIT_S, Waiters
 from catalog.rows import StreamRow
 from catalog.stored_rows import row_key
+from catalog.stream_parts import part_after
 from catalog.triggers.rows import (
     WAITS,
     DestinationRow,
@@ -240,9 +241,17 @@ class Owner:
             return False
         if not row.is_enabled and not is_in_force(row, self._state):
             await self._write(state)  # disabling must not wait for the table of checkpoints
+        if not state.origin and self._has_expired(row) and self._successor(row):
+            await self._move_on(row)  # it has never run, so it has nothing to count
+            return True
         with closing(self._target_of(row)) as target:
             await self._deliver(row, target)
         return True
+
+    def _has_expired(self, row: TriggerRow) -> bool:
+        """Return whether a trigger is a mapping whose stream's row is gone."""
+        streams = self._context.view.streams
+        return isinstance(row, MappingRow) and (row.table_id, row.label) not in streams
 
     def _target_of(self, row: TriggerRow) -> Target:
         if isinstance(row, DestinationRow):
@@ -294,15 +303,17 @@ class Owner:
             await self._catalog.write([remove(row)])  # the deletion of its table waits for this
 
     def _successor(self, row: TriggerRow) -> StreamRow | None:
-        """Return the stream that a mapping goes on with after its own, if there is one.
+        """Return the stream, or the part of its own, that a mapping goes on with, if there is one.
 
-        A conversion gives the table such a stream. If the function has another mapping there, this one stays.
+        A conversion gives the table such a row. If the function has another mapping there, this one stays.
         """
         view = self._context.view
         if not isinstance(row, MappingRow):
             return None
         stream = view.streams.get((row.table_id, row.label))
-        if stream is None or stream.status != "DISABLED":
+        if stream is None:
+            return part_after(row.table_id, row.label, view.streams)
+        if stream.status != "DISABLED":
             return None
         place = stream.successor_table_id or row.table_id, stream.successor
         if any(
@@ -333,7 +344,7 @@ class Owner:
         if state is None or state.owner != self.worker:
             raise WriteConflict(())
         row = replace(row, conversions=row.conversions + 1, version=row.version + 1)
-        state = replace(state, origin="", problem="", version=state.version + 1)
+        state = replace(state, origin="", problem="", final_label="", version=state.version + 1)
         await self._catalog.write([update(row), update(state)])
         log.info(
             "a trigger goes on with its table's new stream",
@@ -363,13 +374,12 @@ class Owner:
         """Return whether a delivery that began with this row should keep running."""
         now, state = self._row(), self._known_state()
         streams = self._context.view.streams
-        has_expired = isinstance(row, MappingRow) and (row.table_id, row.label) not in streams
         may_finish = isinstance(row, DestinationRow) or self._successor(row)
         return (
             now is not None
             and now.generation == row.generation
             and self.delivery is not None
-            and self.delivery.sender.feeds.has_expired == has_expired
+            and self.delivery.sender.feeds.has_expired == self._has_expired(row)
             and needs_owner(row, self._state, streams)
             and state is not None
             and state.owner == self.worker

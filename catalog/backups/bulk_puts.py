@@ -167,7 +167,7 @@ def new_bulk_put(
         operation_id,
         table.table_id,
         table.name,
-        table.uuid,
+        table.shown_uuid,
         now_ms,
         Place(source.S3Bucket, source.S3KeyPrefix or "", source.S3BucketOwner or ""),
         source.InputFormat,

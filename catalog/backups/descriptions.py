@@ -230,7 +230,7 @@ def list_backups(
     summaries = [
         {
             "TableName": backup.table_name,
-            "TableId": _source_in(region, backup).uuid,
+            "TableId": _source_in(region, backup).shown_uuid,
             "TableArn": table_arn(region, account_id, backup.table_name),
             **render_details(backup, region, account_id),
         }

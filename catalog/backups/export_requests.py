@@ -140,7 +140,7 @@ def new_export(
     return ExportRow(
         export_id,
         table.name,
-        table.uuid,
+        table.shown_uuid,
         as_archived(table, archive.window(moment.folder)).key_schema,
         now_ms,
         time_ms,

@@ -105,9 +105,8 @@ def _why_unbound(row: TriggerRow, table: TableCopy | None) -> str:
     if table is None:
         return "this run does not restore its table"
     stream = table.source.stream
-    is_same_id = (
-        row.table_id == table.source.table_id
-    )  # a key conversion gives the stream a new label
+    # A key conversion of 1.0.0rc2 gave the stream a new label.
+    is_same_id = row.table_id == table.source.table_id
     if isinstance(row, MappingRow) and (
         stream is None or (is_same_id and stream.label != row.label)
     ):

@@ -87,7 +87,7 @@ def find_table(known: Sequence[KnownTable], text: str) -> KnownTable | None:
     live = [each for each in named if not each.is_deleted]
     found = live or [each for each in known if text in uuids_of(each.table)] or named
     if len(found) > 1:
-        uuids = ", ".join(each.table.uuid for each in found)
+        uuids = ", ".join(each.table.shown_uuid for each in found)
         raise ValidationError(f"several deleted tables had this name: give the TableId ({uuids})")
     return found[0] if found else None
 

@@ -358,6 +358,7 @@ def replica_of(
         converts_to=0,
         converted_from=0,
         former_uuid="",
+        kept_uuid="",
         former_global_ids=(),
         lineage=replace(table.lineage, former=()),
         erasing=(),  # each region makes its own rules of the shared records

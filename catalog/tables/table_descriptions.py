@@ -94,7 +94,7 @@ class TableDescription:
     Attributes:
         name: Table name, unique in the cluster.
         table_id: Number that prefixes all of the table's keyspace keys; never reused.
-        uuid: TableId as clients see it.
+        uuid: Names its folder in the store, its keys and its past. Clients see it as TableId (`shown_uuid`).
         status: Life cycle: CREATING -> ACTIVE <-> UPDATING, any -> DELETING -> gone.
         key_schema: Names and types of the primary key.
         attribute_definitions: (name, type) as the client gave them.
@@ -134,6 +134,7 @@ class TableDescription:
             left the stretch cluster, if that has gone back to before then.
         converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
         keys_converted_ms, former_uuid: When a key conversion changed its order, and its TableId here before then.
+        kept_uuid: The TableId that it had when it joined a global table, and that clients still see; else empty.
         may_have_old_scans: Whether reads from before then may go on (`router.paging.converted_order`).
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
@@ -189,10 +190,16 @@ class TableDescription:
     converted_from: int = 0
     keys_converted_ms: int | None = None
     former_uuid: str = ""
+    kept_uuid: str = ""
     may_have_old_scans: bool = False
     is_warm_asked: bool = False
     erasing: tuple[ErasureRule, ...] = ()
     lineage: Lineage = NO_LINEAGE
+
+    @property
+    def shown_uuid(self) -> str:
+        """Its TableId as clients see it."""
+        return self.kept_uuid or self.uuid
 
     @property
     def is_copied(self) -> bool:
@@ -447,7 +454,7 @@ def render_table(
         "TableSizeBytes": size_bytes,
         "ItemCount": item_count,
         "TableArn": table_arn(region, account_id, table.name),
-        "TableId": table.uuid,
+        "TableId": table.shown_uuid,
     }
     if table.former_uuid:
         shown["FormerTableId"] = table.former_uuid  # not AWS's, so SDKs leave it out

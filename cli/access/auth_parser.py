@@ -209,7 +209,7 @@ def add_encryption(commands: Any) -> None:
     add_consent(
         parser,
         "--yes",
-        "let `convert-keys` pause writes, end streams and running Scans, and change TableIds",
+        "let `convert-keys` pause writes, end running Scans, and change TableIds",
     )
     instead = parser.add_mutually_exclusive_group()
     allow_scans = instead.add_argument(

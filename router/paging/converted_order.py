@@ -9,8 +9,9 @@ either must show that it is of the new order. Only an operator can say that no o
     NextToken          has the mark for good, since it is opaque
     Quorate's commands name the TableId at which they began (`TABLE_ID_HEADER`)
 
-A table that joins a global table is converted without an operator. It was empty, so no earlier read is owed an
-item. Until its conversion, it lets no read begin that takes several requests.
+A table that joins a global table is converted without a mark. It joins only while it is empty
+(`router.regions.exchanges`), so no earlier read is owed an item. From then until its conversion, it lets no read
+begin that takes several requests.
 """
 
 from typing import Final

@@ -40,7 +40,7 @@ def serve_page(
                 table,
                 given,
                 is_segment=isinstance(request, ScanInput) and (request.TotalSegments or 1) > 1,
-                is_same_id=named == entry.description.uuid if named else None,
+                is_same_id=named == entry.description.shown_uuid if named else None,
             )
         return plan
 

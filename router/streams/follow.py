@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from catalog.rows import StreamRow
+from catalog.stream_parts import newest_part
 from datamodel.errors import (
     DynamoDBError,
     OverloadError,
@@ -178,13 +179,14 @@ async def follow(
 
 async def _batches(following: _Following) -> AsyncGenerator[ShardRecords, None]:
     """Yield what the call's tasks queue, while the caller may have it. End those tasks afterwards."""
-    caller, stream = following.caller, following.stream
+    caller = following.caller
     try:
         while True:
             found = await following.queue.get()
             if isinstance(found, Exception):
                 raise found
             await caller.admit()  # the key may have been revoked since
+            stream = following.stream
             authorise(check_stream, caller, stream.table_name, stream.label, stream)
             # The batch may have been queued long ago, or come from the cache.
             check_key(caller.services.catalog.view, stream.table_id)
@@ -225,6 +227,8 @@ async def _poll(following: _Following, poll_s: float, *, is_latest: bool) -> Non
             is_latest = False
         # If the stream has no shards yet, all its records will be later than the call.
         origin_in = first_positions
+        if listing.stream.former_table_id:
+            following.positions.check_parts(shards)
         if not is_latest:
             due = following.positions.begin(shards)
             following.origin |= following.positions.complete(shards, due)
@@ -252,6 +256,7 @@ async def _list_shards(following: _Following, deadline: float) -> Listing:
     check_key(caller.services.catalog.view, stream.table_id)
     # The row first: a strong table's says where the shards are, and once it is DISABLED they are all there.
     stream = await stream_of(stream.table_id, stream.label, caller, deadline)
+    stream = newest_part(stream, caller.services.catalog.view.streams)
     caller.note_served()
     return await following.reader.listing(stream, following.outdated, deadline)
 
@@ -272,6 +277,11 @@ async def _hand_over(following: _Following, origin: dict[str, str]) -> None:
 async def _read_to_its_end(following: _Following, shard: Shard) -> None:
     positions = following.positions
     position, skippable = positions.start_of(shard)
+    if shard.earlier and not shard.shard.parent_group:
+        # A position in this part shows that the client has read the earlier ones, also when they have expired.
+        await following.room.acquire()
+        following.put(ShardRecords(shard.name, [], shard.sequence_number(position - 1)))
+        positions.reach(shard.group, position - 1)
     while True:
         page = await _page_with_room(following, shard, position)
         if page.is_trimmed and page.last > skippable:
@@ -316,7 +326,7 @@ async def _page_with_room(following: _Following, shard: Shard, position: int) ->
 
 async def _news(following: _Following, shard: Shard, position: int) -> Page:
     """Wait until a shard has something at a position, or has ended."""
-    reading = partial(following.reader.page, following.stream, shard, position)
+    reading = partial(following.reader.page, shard.part, shard, position)
     while True:
         page = await _retried(reading, following.caller.services)
         if page.has_news:

@@ -35,7 +35,7 @@ class Positions:
     """The progress of one call.
 
     A shard that the client names goes on behind its position, and its ancestors count as read. Any other shard is
-    read from its beginning, once its parent has ended.
+    read from its beginning, once its parent has ended. All shards of earlier parts count as ancestors.
 
     A client with `COMPLETE` is owed every record of the shards that it does not name, since they come behind its
     positions. For any other client, such a shard may have been trimmed before its first call, and so begins at its
@@ -91,9 +91,13 @@ class Positions:
             while parent is not None and parent not in self.ended:
                 self.ended.add(parent)
                 parent = parents.get(parent)
+            if self._named(shard) is not None:
+                self.ended.update(shard.earlier)
         due = []
         for shard in shards:
             if shard.name in self._begun or shard.name in self.ended:
+                continue
+            if not self.ended.issuperset(shard.earlier):
                 continue
             if shard.parent is not None and shard.parent not in self.ended:
                 # If a parent goes while it is being read, its next read tells what was missed.
@@ -106,6 +110,12 @@ class Positions:
             self._begun.add(shard.name)
             due.append(shard)
         return due
+
+    def check_parts(self, shards: Sequence[Shard]) -> None:
+        """Raise `TrimmedDataAccessError` if the client has positions only in a part of the stream that is gone."""
+        groups = self._reached.keys() - {0}  # without that of `COMPLETE`
+        if groups and shards and groups.isdisjoint(each.group for each in shards):
+            raise TrimmedDataAccessError
 
     def complete(self, shards: Sequence[Shard], due: Sequence[Shard]) -> dict[str, str]:
         """Return the positions that the client lacks to cover the whole stream. It lacks none afterwards.

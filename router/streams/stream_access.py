@@ -2,17 +2,22 @@
 
 A stream's row is always in the region's own catalog. The shards of a strong table's stream are in the stretch
 cluster, so every group number here is one of `cluster_of` that stream.
+
+A stream may have several parts (`catalog.stream_parts`). An ARN leads to the newest, and a shard or an iterator to
+its own.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from itertools import cycle
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from catalog.row_kinds import Row
 from catalog.rows import TIMED_SHARD_IDS, SettingRow, StreamRow, stream_key
+from catalog.stream_parts import parts_of
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import (
     InternalServerError,
@@ -56,6 +61,8 @@ class Shard(NamedTuple):
         shard: That group's description of it.
         position: Newest position of the group's feed.
         oldest: Oldest position that the group still has.
+        part: The part of the stream that it belongs to.
+        earlier: The ids of all shards of earlier parts. Any of them may have older changes of its items.
     """
 
     name: str
@@ -64,6 +71,8 @@ class Shard(NamedTuple):
     shard: StreamShard
     position: int
     oldest: int
+    part: StreamRow
+    earlier: tuple[str, ...] = ()
 
     @property
     def newest(self) -> int:
@@ -91,10 +100,7 @@ async def find_stream(arn: str, caller: Caller, deadline: float) -> StreamRow:
     if stream.status in ("ENABLING", "DISABLING"):
         # DescribeTable reads the catalog itself, so the caller may know of a change that the copy still lacks.
         with suppress(CatalogUnavailable):
-            key = stream_key(stream.table_id, label)
-            row = await services.catalog.fetch_row(key, STATUS_TIMEOUT_S)
-            if isinstance(row, StreamRow):
-                return row
+            return await fetch_newest_part(stream, services, STATUS_TIMEOUT_S) or stream
     return stream
 
 
@@ -124,8 +130,22 @@ async def _fetch_stream(name: str, label: str, caller: Caller, deadline: float) 
     return known_stream(caller, name, label)
 
 
+async def fetch_newest_part(
+    part: StreamRow, services: Services, timeout_s: float
+) -> StreamRow | None:
+    """A stream's newest part as it is committed now; None if it is gone. Raises `CatalogUnavailable`."""
+    table_id = part.table_id
+    while True:
+        row = await services.catalog.fetch_row(stream_key(table_id, part.label), timeout_s)
+        if not isinstance(row, StreamRow):
+            return None
+        if not row.is_continued:
+            return row
+        table_id = row.successor_table_id
+
+
 async def stream_of(table_id: int, label: str, caller: Caller, deadline: float) -> StreamRow:
-    """The stream that an iterator is of.
+    """The part of a stream that an iterator is of.
 
     Raises:
         DynamoDBError: The caller may not do to it what it asks for.
@@ -174,11 +194,37 @@ def cluster_of(stream: StreamRow, services: Services) -> Cluster:
 
 
 async def shards_of(stream: StreamRow, services: Services, deadline: float) -> list[Shard]:
-    """All shards of a stream that can be read, in the order of their ids.
+    """All shards of a stream that can be read: part by part, and in the order of their ids.
 
     Raises:
         ServiceUnavailableError: Not all partitions answer.
     """
+    shards: list[Shard] = []
+    for part in parts_of(stream, services.catalog.view.streams):
+        shards += _as_children(await _shards_of_part(part, services, deadline), shards)
+    return shards
+
+
+def _as_children(shards: list[Shard], earlier: list[Shard]) -> list[Shard]:
+    """Return the shards of a part, with the last ones of the earlier parts as parents of its first ones.
+
+    A shard names one parent, so they are paired in the order of their groups. Every last shard then has a child,
+    since the copy of a table begins with as many partitions as that has.
+    """
+    if not earlier:
+        return shards
+    parents = {each.parent for each in earlier}
+    last = sorted((each.group, each.name) for each in earlier if each.name not in parents)
+    first = sorted((each.group, each.name) for each in shards if each.parent is None)
+    parent_of = {name: parent for (_, name), (_, parent) in zip(first, cycle(last))}
+    names = tuple(each.name for each in earlier)
+    return [
+        each._replace(parent=parent_of.get(each.name, each.parent), earlier=names)
+        for each in shards
+    ]
+
+
+async def _shards_of_part(stream: StreamRow, services: Services, deadline: float) -> list[Shard]:
     catalog = cluster_of(stream, services).catalog
     if stream.is_remote:
         if not stream.stretch_table_id:
@@ -207,18 +253,18 @@ async def shards_of(stream: StreamRow, services: Services, deadline: float) -> l
         # A copy of the catalog that is behind would give a new shard another id than other routers do.
         async with looking_up(services, deadline):
             await services.catalog.fetch(SettingRow, TIMED_SHARD_IDS)
-    return _shards_in(feeds, stream.shard_label, services.catalog.view.settings)
+    return _shards_in(feeds, stream, services.catalog.view.settings)
 
 
 def _shards_in(
-    feeds: Mapping[int, FeedDescription], label: str, settings: Mapping[str, SettingRow]
+    feeds: Mapping[int, FeedDescription], part: StreamRow, settings: Mapping[str, SettingRow]
 ) -> list[Shard]:
-    """Return a stream's shards in these feeds, which are given by group, in the order of their ids."""
+    """Return a part's shards in these feeds, which are given by group, in the order of their ids."""
     found = {
-        (group, shard.first): shard
+        (group, shard.first): replace(shard, recoveries=part.first_recoveries + shard.recoveries)
         for group, feed in feeds.items()
         for shard in feed.shards
-        if shard.label == label
+        if shard.label == part.shard_label
     }
     shards = []
     for (group, first), shard in found.items():
@@ -227,7 +273,7 @@ def _shards_in(
         parent_ms = found[place].opened_ms if place in found else shard.parent_opened_ms
         parent = shard_id(*place, parent_ms, settings) if shard.parent_group else None
         name, feed = shard_id(group, first, shard.opened_ms, settings), feeds[group]
-        shards.append(Shard(name, parent, group, shard, feed.position, feed.oldest))
+        shards.append(Shard(name, parent, group, shard, feed.position, feed.oldest, part))
     return sorted(shards, key=lambda each: each.name)
 
 
@@ -240,19 +286,21 @@ async def find_shard(
         ResourceNotFoundError: The stream has no such shard (any more).
         ServiceUnavailableError: Its partition does not answer.
     """
-    await check_group(stream, name.group, services, deadline)
+    stream = await find_part(stream, name.group, services, deadline)
     feeds = {name.group: await describe(stream, name.group, services, deadline)}
-    for found in _shards_in(feeds, stream.shard_label, services.catalog.view.settings):
+    for found in _shards_in(feeds, stream, services.catalog.view.settings):
         if found.shard.first == name.first and name.opened_ms in (None, found.shard.opened_ms):
             return found
     raise no_shard()
 
 
-async def check_group(stream: StreamRow, group: int, services: Services, deadline: float) -> None:
-    """Check that a partition which a client names is of the stream's table. Two tables' streams may share a label.
+async def find_part(
+    stream: StreamRow, group: int, services: Services, deadline: float
+) -> StreamRow:
+    """The part of a stream that has the partition which a client names. Two tables' streams may share a label.
 
     Raises:
-        ResourceNotFoundError: It is not.
+        ResourceNotFoundError: There is none.
         ServiceUnavailableError: This router does not know it, and the catalog does not answer.
     """
     catalog = cluster_of(stream, services).catalog
@@ -262,8 +310,19 @@ async def check_group(stream: StreamRow, group: int, services: Services, deadlin
             await catalog.ready()
             await catalog.refresh_table(stream.table_name)
         row = catalog.view.group(group)
-    if row is None or row.table_id != stream.shard_table_id:
+    if row is None:
         raise no_shard()
+    if row.table_id == stream.shard_table_id:
+        return stream
+    view = services.catalog.view
+    if (table := view.tables_by_id.get(stream.table_id)) and table.converts_to:
+        # Another router may have listed a part that this one does not know yet.
+        async with looking_up(services, deadline):
+            stream = await fetch_newest_part(stream, services, STATUS_TIMEOUT_S) or stream
+    for part in parts_of(stream, view.streams):
+        if part.shard_table_id == row.table_id:
+            return part
+    raise no_shard()
 
 
 async def describe(
@@ -290,7 +349,7 @@ async def read(
     wait_ms: int = 0,
     timeline: Timeline | None = None,
 ) -> FeedPage:
-    """Records of a shard from `position` on.
+    """Records of a shard from `position` on. `stream` is the shard's own part.
 
     Raises:
         ResourceNotFoundError: There is no such shard (any more).
@@ -320,7 +379,7 @@ async def read(
         ):
             answer = await _ask(stream, replace(request, wait_ms=0), services, deadline, timeline)
             assert isinstance(answer, FeedPage)
-    return answer
+    return replace(answer, recoveries=stream.first_recoveries + answer.recoveries)
 
 
 def _has_more(feed: FeedDescription, request: ReadFeed, page: FeedPage) -> bool:

@@ -11,7 +11,8 @@ before the catalog's setting `TIMED_SHARD_IDS` keep the older form, which sorts 
 
 A sequence number is unique in its stream and ascends within a shard; the children of a shard go on where it ended,
 so those of one item ascend across shards, too. `quorate recover` makes a feed use lost positions again, but under a
-higher first digit. An iterator says where to go on and when it was given out.
+higher first digit. So does a later part of a stream (`catalog.stream_parts`). An iterator says where to go on and
+when it was given out.
 
 Sources: lengths from the service's model; texts as reported by users of the service, among them the authors of
 ExtendDB; what is said of an iterator that has expired is not on record.

@@ -7,6 +7,7 @@ from catalog.identities.permissions import trusts_service
 from catalog.identities.rows import Role
 from catalog.identities.sessions import Session, session_principal
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
+from catalog.stream_parts import newest_table_id
 from catalog.triggers.rows import FunctionRow, MappingRow
 from datamodel.policies.documents import Policy
 from datamodel.policies.evaluation import evaluate
@@ -72,9 +73,8 @@ class ExecutionRoles:
             return evaluate(principal, action, resource, circumstances.get, policy).is_allowed
 
         stream = source_arn(mapping, self._account)
-        row = self._view.rows(ResourcePolicyRow).get(
-            policy_row_name(mapping.table_id, mapping.label)
-        )
+        table_id = newest_table_id(mapping.table_id, mapping.label, self._view.streams)
+        row = self._view.rows(ResourcePolicyRow).get(policy_row_name(table_id, mapping.label))
         for action in ("GetRecords", "GetShardIterator", "DescribeStream"):
             if not allows(f"dynamodb:{action}", stream, None if row is None else row.policy):
                 raise InvalidValue(

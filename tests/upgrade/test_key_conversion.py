@@ -127,14 +127,12 @@ def check_table(region, table, model):
 
 
 def changes(region, arn):
-    """Return a stream's changes, those of parents first."""
+    """Return a stream's changes, shard by shard in the order in which they were opened."""
     signing = CREDENTIALS | {"region_name": region.region}
     with closing(boto3.client("dynamodbstreams", endpoint_url=region.http, **signing)) as streams:
         left, records = shards_of(streams, arn), []
         while left:
-            shard = next(
-                name for name, each in left.items() if each.get("ParentShardId") not in left
-            )
+            shard = min(left)
             is_open = "EndingSequenceNumber" not in left.pop(shard)["SequenceNumberRange"]
             iterator = streams.get_shard_iterator(
                 StreamArn=arn, ShardId=shard, ShardIteratorType="TRIM_HORIZON"
@@ -147,15 +145,12 @@ def changes(region, arn):
 
 
 def check_streams(writer, old_arn, history):
-    """The old stream and then the new one have each of the region's writes once, and end at the model."""
+    """The stream has each of the region's writes once, and ends at the model."""
     region = writer.region
     new_arn = region.db.describe_table(TableName=TABLE)["Table"]["LatestStreamArn"]
-    assert new_arn != old_arn
-    old, new = changes(region, old_arn), changes(region, new_arn)
-    assert old
-    assert new
+    assert new_arn == old_arn
     replayed = defaultdict(lambda: [None])
-    for change in (*old, *new):
+    for change in changes(region, old_arn):
         items = replayed[key_of(change["Keys"])]
         assert change.get("OldImage") == items[-1], f"a change is missing before {change}"
         items.append(change.get("NewImage"))

@@ -17,7 +17,14 @@ from catalog.tables.table_descriptions import TableDescription
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE, encode_key, table_range
 from proto.wire.copy_messages import AskCopy, CopyReport
-from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, FeedPage, ReadFeed
+from proto.wire.feed_messages import (
+    CAUSE_LOAD,
+    DescribeFeed,
+    FeedBatch,
+    FeedDescription,
+    FeedPage,
+    ReadFeed,
+)
 from proto.wire.messages import (
     Action,
     Answer,
@@ -120,6 +127,13 @@ class Side:
         return await asyncio.gather(*map(ask, requests))
 
     # --- where the partitions stand ---
+
+    async def recoveries(self) -> int:
+        """Return the highest count of recoveries in the sequence numbers of the table's shards."""
+        groups = [row.group for row in await self._rows()]
+        answers = await self._ask_all((DescribeFeed(0, g) for g in groups), QUESTIONS_AT_ONCE)
+        feeds = (self._expect(FeedDescription, *each) for each in zip(groups, answers, strict=True))
+        return max((shard.recoveries for feed in feeds for shard in feed.shards), default=0)
 
     async def survey(
         self, question: Callable[[int], AskCopy] = lambda group: AskCopy(0, group)

@@ -1,4 +1,4 @@
-"""Ends a table's stream in a conversion, and begins its successor."""
+"""Ends the stream of a table that becomes strong or regional, and begins its successor."""
 
 import logging
 from dataclasses import replace
@@ -38,10 +38,10 @@ async def hand_over_stream(
     """
     changed = relabelled(own, stretch, now_ms)
     catalog, region = around.regional.catalog, around.regional.name
-    return changed, await succeed_stream(catalog, own, changed, region, around.account_id, now_ms)
+    return changed, await _succeed_stream(catalog, own, changed, region, around.account_id, now_ms)
 
 
-async def succeed_stream(
+async def _succeed_stream(
     catalog: CatalogClient,
     before: TableDescription,
     after: TableDescription,
@@ -56,8 +56,7 @@ async def succeed_stream(
     old = await catalog.fetch_row(stream_key(before.table_id, before.stream.label))
     if not isinstance(old, StreamRow):
         return [insert(successor)]
-    new_id = 0 if after.table_id == before.table_id else after.table_id
-    ended = replace(ending_stream(old), successor=successor.label, successor_table_id=new_id)
+    ended = replace(ending_stream(old), successor=successor.label)
     policy = await _successors_policy(catalog, old, successor, region, account_id)
     # The policy comes first, so that no router learns of the stream without it.
     return [*policy, update(ended), insert(replace(successor, tags=old.tags))]

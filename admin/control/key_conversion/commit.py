@@ -7,12 +7,11 @@ table id has a row at every moment. The write checks what it has read, also that
 setting under a table's id must in turn check the table's row.
 
 The write has two rows for each index and one for each destination, so at most 90. Mappings have no such limit.
-They stay with the old stream until they have finished it, and then move by themselves (`admin.triggers.owner`).
+They stay with the stream's old part until they have finished it, and then move on (`admin.triggers.owner`).
 """
 
 from dataclasses import replace
 
-from admin.control.conversions.successors import succeed_stream
 from catalog.backups.key_conversions import converted_archives
 from catalog.backups.recovery import is_on
 from catalog.backups.rows import ArchiveRow, row_name
@@ -21,7 +20,8 @@ from catalog.global_tables.key_secrets import is_joining
 from catalog.insight_rows import InsightRow
 from catalog.jobs import rules_job
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from catalog.strong_tables.streams import relabelled
+from catalog.rows import StreamRow, stream_key
+from catalog.stream_parts import continued
 from catalog.tables.key_conversions import hidden_name
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import DestinationRow
@@ -42,11 +42,13 @@ async def commit_writes(
     table: TableDescription,
     copy: TableDescription,
     *,
-    region: str,
-    account_id: str,
+    recoveries: int,
     now_ms: int,
 ) -> list[RowWrite]:
-    """Return the writes of the commit point, from the fenced table and its copy as they are stored."""
+    """Return the writes of the commit point, from the fenced table and its copy as they are stored.
+
+    `recoveries` is the highest count among the table's shards.
+    """
     new = _converted_row(table, copy, now_ms)
     old = replace(
         table.with_status("DELETING"),
@@ -57,7 +59,7 @@ async def commit_writes(
     )
     return [
         *await _policy_writes(catalog, table, new),
-        *await succeed_stream(catalog, table, new, region, account_id, now_ms),
+        *await _stream_writes(catalog, table, new, recoveries),
         insert(old),
         supersede(table.version, new),
         remove(copy),
@@ -71,9 +73,13 @@ async def commit_writes(
 def _converted_row(
     table: TableDescription, copy: TableDescription, now_ms: int
 ) -> TableDescription:
-    """Return the row of the table's name: all its settings, on the copy's partitions."""
+    """Return the row of the table's name: all its settings, on the copy's partitions.
+
+    A table that joins was empty, so its clients need no sign of the new order (`router.paging.converted_order`).
+    """
+    joins = is_joining(table)
     return replace(
-        relabelled(table, None, now_ms),
+        table,
         table_id=copy.table_id,
         uuid=copy.uuid,
         key_schema=copy.key_schema,
@@ -84,23 +90,38 @@ def _converted_row(
         converts_to=0,
         converted_from=table.table_id,
         keys_converted_ms=now_ms,
-        former_uuid=table.uuid,
+        former_uuid=table.former_uuid if joins else table.shown_uuid,
+        kept_uuid=table.shown_uuid if joins else "",
         lineage=replace(table.lineage, former=tuple(pasts_of(table))),
-        may_have_old_scans=not is_joining(table),
+        may_have_old_scans=table.may_have_old_scans or not joins,
         version=max(table.version, copy.version) + 1,
         rules_version=max(table.rules_version, copy.rules_version) + 1,
     )
 
 
 async def _policy_writes(
-    catalog: CatalogClient, table: TableDescription, new: TableDescription
+    catalog: CatalogClient, table: TableDescription, new: TableDescription, label: str = ""
 ) -> list[RowWrite]:
-    """Copy the policy. The old one stays for routers that are behind, until `policy_reconciler` removes it."""
-    row = await catalog.fetch(ResourcePolicyRow, policy_row_name(table.table_id))
+    """Copy the policy of the table, or of its stream with this label.
+
+    The old one stays for routers that are behind, until `policy_reconciler` removes it.
+    """
+    row = await catalog.fetch(ResourcePolicyRow, policy_row_name(table.table_id, label))
     if row is None:
-        return [absent(ResourcePolicyRow(table.table_id, table.name))]
+        return [absent(ResourcePolicyRow(table.table_id, table.name, label))]
     moved = replace(row, table_id=new.table_id, table_name=new.name, version=1)
     return [unchanged(row), insert(moved)]
+
+
+async def _stream_writes(
+    catalog: CatalogClient, table: TableDescription, new: TableDescription, recoveries: int
+) -> list[RowWrite]:
+    """Continue the stream. The new part comes first, so that no router takes the old one's end for the stream's."""
+    old = table.stream and await catalog.fetch_row(stream_key(table.table_id, table.stream.label))
+    if not isinstance(old, StreamRow):
+        return []
+    ended, begun = continued(old, new, recoveries)
+    return [*await _policy_writes(catalog, table, new, old.label), insert(begun), update(ended)]
 
 
 async def _archive_writes(

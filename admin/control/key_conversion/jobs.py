@@ -29,6 +29,7 @@ from admin.control.key_conversion.regions import at_commit_point, ready_writes, 
 from admin.control.key_conversion.requests import has_committed, undoing_writes
 from admin.control.nodes import StorageNodes
 from admin.control.tables.partitions import PartitionLifecycle
+from catalog.cluster_version import Version
 from catalog.global_tables.key_secrets import unready_regions, wanted_secret
 from catalog.job_kinds import BULK_PUT, DELETE_TABLE, RECOVER_TABLE, Step
 from catalog.rows import JobRow
@@ -157,18 +158,14 @@ class KeyConversionJobs:
         self, job: JobRow, fenced: TableDescription, filled: TableDescription, *more: RowWrite
     ) -> JobRow:
         """Pass the commit point."""
-        now_ms = self._around.now_ms()
+        now_ms, side = self._around.now_ms(), Side(self._around.regional, fenced)
         jobs: list[RowWrite] = []
         if fenced.replication is not None:
-            reports = await Side(self._around.regional, fenced).survey()
+            reports = await side.survey()
             fenced, jobs = at_commit_point(fenced, filled, reports.values(), now_ms)
+        recoveries = await side.recoveries() if fenced.stream else 0
         writes = await commit_writes(
-            self._catalog,
-            fenced,
-            filled,
-            region=self._around.regional.name,
-            account_id=self._around.account_id,
-            now_ms=now_ms,
+            self._catalog, fenced, filled, recoveries=recoveries, now_ms=now_ms
         )
         old_name = hidden_name(job.table_name, job.table_id)
         writes.append(insert(DELETE_TABLE.new((job.table_id,), old_name, job.table_id, now_ms)))
@@ -212,6 +209,8 @@ class KeyConversionJobs:
         table = tables.get(job.table_name)
         if table is None or _why_given_up(job, table, tables.get(_copy_name(job))):
             raise NotYet("the conversion is being given up")
+        if not self._catalog.view.is_at_least(Version.HIDDEN_KEYS):
+            return "the upgrade has not ended"  # older processes know no stream of several parts
         return _why_unsettled(table, self._catalog.view.jobs.get(BULK_PUT.job_id(job.table_id)))
 
     async def _close(self, job: JobRow) -> JobRow | None:

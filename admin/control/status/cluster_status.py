@@ -155,7 +155,7 @@ def cluster_status(
                 is_table_gone=row.table_id not in view.tables_by_id,
             )
             for row in sorted(view.streams.values(), key=lambda row: (row.table_name, row.label))
-            if table_name in ("", row.table_name)
+            if table_name in ("", row.table_name) and not row.is_continued
         ],
     )
 

@@ -114,7 +114,11 @@ class Feeds:
             self.source.catalog.handle_child(group, child)
         self.seen[group] = feed = msgspec.structs.replace(
             feed,
-            shards=[s for s in feed.shards if self._label in (None, s.label)],
+            shards=[
+                msgspec.structs.replace(s, recoveries=self.source.first_recoveries + s.recoveries)
+                for s in feed.shards
+                if self._label in (None, s.label)
+            ],
             ends=[each for each in feed.ends if self._label in (None, each[0])],
         )
         return feed

@@ -21,12 +21,14 @@ class Source:
         catalog: The copy of its catalog.
         table_id: The table whose partitions have the feeds.
         label: The label of the shards to read; None for all.
+        first_recoveries: See `StreamRow`.
     """
 
     client: ClusterClient
     catalog: CatalogClient
     table_id: int
     label: str | None
+    first_recoveries: int = 0
 
 
 def stretch_of(context: TriggerContext) -> StretchConnection:
@@ -48,7 +50,7 @@ async def source_of(context: TriggerContext, row: TriggerRow) -> Source:
     if isinstance(row, MappingRow):
         stream = context.view.streams.get((row.table_id, row.label))
         if stream is None or not stream.is_remote:
-            return Source(*own, row.table_id, row.label)
+            return Source(*own, row.table_id, row.label, stream.first_recoveries if stream else 0)
         return await _in_stretch_cluster(context, stream.shard_table_id, stream.shard_label)
     table = context.view.tables_by_id.get(row.table_id)
     if table is None or not table.is_remote or row.former_table_id:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from catalog.rows import StreamRow
+from catalog.stream_parts import newest_part
 from catalog.tables.state_tables import STATE_TABLES
 from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.api.requests.items import ScanInput
@@ -68,13 +69,14 @@ def check_stream(caller: Caller, name: str, label: str, stream: StreamRow | None
         return
     services = caller.services
     arn = stream_arn(services.region, services.account_id, name, label)
-    policy = None if stream is None else policy_of(services.catalog.view, stream.table_id, label)
+    view = services.catalog.view
+    stream = None if stream is None else newest_part(stream, view.streams)
+    policy = None if stream is None else policy_of(view, stream.table_id, label)
     for action in _TO_FOLLOW if caller.operation == "FollowStream" else (caller.operation,):
         check_permission(caller, f"dynamodb:{action}", arn, request_tags(caller.request), policy)
     if stream is not None and caller.operation in _READING_RECORDS:
         if name in STATE_TABLES:
             check_state_rows(caller, name)
-        view = services.catalog.view
         key = customer_key_of(view, stream.table_id)
         if key is not None and not key_refusal(view, stream.table_id):  # as `require_for_table`
             require_decrypt(caller, key, name)

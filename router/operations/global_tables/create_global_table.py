@@ -12,13 +12,14 @@ from catalog.global_tables.legacy import (
     no_table,
     render_global_table,
 )
+from catalog.global_tables.members import members_of
 from catalog.jobs import change_jobs
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import CreateGlobalTableInput
 from datamodel.errors import ServiceUnavailableError
 from router.call import Call
 from router.tables.lookup import fetch_table
-from router.tables.management import change_table, left_s, now_ms
+from router.tables.management import change_table, hold, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_new_member, regions
 from runtime.cluster.catalog import RowWrite, insert
 
@@ -43,7 +44,20 @@ async def handle(request: CreateGlobalTableInput, call: Call) -> Mapping[str, An
         return changed, [insert(job) for job in change_jobs(found, changed, now)]
 
     made = await change_table(name, call, lambda: no_table(name, services.region), change)
+    await hold_until_joined(name, call)
     return {"GlobalTableDescription": render_global_table(made, services.account_id)}
+
+
+async def hold_until_joined(name: str, call: Call) -> None:
+    """Wait, `HOLD_S` at most, until the other regions' tables have joined. They must be empty until then."""
+    tables = call.services.catalog.view.tables
+
+    def is_done() -> bool:
+        replication = tables[name].replication if name in tables else None
+        members = {} if replication is None else members_of(replication)
+        return all(each.incarnation or each.has_ended for each in members.values())
+
+    await hold(call, is_done)
 
 
 async def check_members(names: Sequence[str], table: TableDescription, call: Call) -> None:

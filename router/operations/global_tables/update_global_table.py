@@ -13,7 +13,7 @@ from catalog.jobs import change_jobs
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.requests.global_tables import UpdateGlobalTableInput
 from router.call import Call
-from router.operations.global_tables.create_global_table import check_members
+from router.operations.global_tables.create_global_table import check_members, hold_until_joined
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
 from router.tables.other_regions import regions
@@ -40,4 +40,6 @@ async def handle(request: UpdateGlobalTableInput, call: Call) -> Mapping[str, An
         return changed, [insert(job) for job in change_jobs(found, changed, now_ms(call))]
 
     changed = await change_table(name, call, lambda: no_global_table(name), change)
+    if added:
+        await hold_until_joined(name, call)
     return {"GlobalTableDescription": render_global_table(changed, services.account_id)}

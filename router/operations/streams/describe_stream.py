@@ -24,10 +24,8 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     stream = await find_stream(request.StreamArn, call, call.deadline)
     if request.ExclusiveStartShardId is not None:
         parse_shard_id(request.ExclusiveStartShardId)
-    shards = await shards_of(stream, call.services, call.deadline)
-    if stream.status == "ENABLING" and not _has_begun_everywhere(stream, shards, call.services):
-        # A reader that lists once would take these for all, and the others are nobody's children.
-        shards = []
+    shards = _listed(stream, await shards_of(stream, call.services, call.deadline), call.services)
+    is_going_on = stream.status == "ENABLING" and stream.former_table_id
     chosen = request.ShardFilter
     if chosen is not None:
         if chosen.Type is None or chosen.ShardId is None:
@@ -37,7 +35,7 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     described: dict[str, Any] = {
         "StreamArn": request.StreamArn,
         "StreamLabel": stream.label,
-        "StreamStatus": stream.status,
+        "StreamStatus": "ENABLED" if is_going_on else stream.status,
         "StreamViewType": stream.view,
         "CreationRequestDateTime": stream.created_ms / 1000,
         "TableName": stream.table_name,
@@ -49,9 +47,16 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     return {"StreamDescription": described}
 
 
-def _has_begun_everywhere(stream: StreamRow, shards: list[Shard], services: Services) -> bool:
+def _listed(stream: StreamRow, shards: list[Shard], services: Services) -> list[Shard]:
+    """Return a stream's shards, but those of its newest part only once readers can rely on them."""
+    earlier = [each for each in shards if each.part.is_continued]
+    if any(each.shard.last is None for each in earlier):
+        return earlier  # consumers such as the KCL refuse an open shard that has children
     partitions = cluster_of(stream, services).catalog.view.partitions(stream.shard_table_id)
-    return {row.group for row in partitions} <= {shard.group for shard in shards}
+    if stream.status == "ENABLING" and {e.group for e in partitions} - {e.group for e in shards}:
+        # A reader that lists once would take these for all, and the others are nobody's children.
+        return earlier
+    return shards
 
 
 def _shown(found: Shard) -> dict[str, Any]:

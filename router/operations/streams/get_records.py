@@ -12,7 +12,7 @@ from router.admission.stream_reads import admitted, units_of
 from router.admission.targets import StreamRead
 from router.call import Call
 from router.measuring.events import count_records, involve
-from router.streams.stream_access import RECORDS_MAX, check_group, iterator_time_ms, read, stream_of
+from router.streams.stream_access import RECORDS_MAX, find_part, iterator_time_ms, read, stream_of
 from router.tables.lookup import known_table
 from runtime.streams.stream_ids import decode_iterator, encode_iterator
 from runtime.streams.stream_records import fitting_records
@@ -31,7 +31,7 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
         raise ValidationError(f"{INVALID}Limit should be less than or equal to {RECORDS_MAX}")
     stream = await stream_of(iterator.table_id, iterator.label, call, call.deadline)
     if not call.context.is_exempt:  # a client can write any partition into an iterator
-        await check_group(stream, iterator.group, services, call.deadline)
+        stream = await find_part(stream, iterator.group, services, call.deadline)
     position = iterator.position
     read_from = partial(
         read, stream, iterator.group, iterator.first, timeline=call.context.timeline

@@ -8,7 +8,6 @@ import math
 from collections.abc import Mapping
 from typing import Any, Final
 
-from catalog.rows import StreamRow
 from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
@@ -50,17 +49,17 @@ async def handle(request: GetShardIteratorInput, call: Call) -> Mapping[str, Any
         case "AT_SEQUENCE_NUMBER" | "AFTER_SEQUENCE_NUMBER":
             assert request.SequenceNumber is not None, "checked before"
             position = parse_sequence_number(request.SequenceNumber, group)
-            if not await _is_lost(stream, shard, position, call):
+            if not await _is_lost(shard, position, call):
                 _check(shard, position)
             if kind == "AFTER_SEQUENCE_NUMBER":
                 position += 1
         case "AT_TIMESTAMP":
             assert request.Timestamp is not None, "checked before"
-            position = await _first_since(stream, shard, request.Timestamp, call)
+            position = await _first_since(shard, request.Timestamp, call)
         case "TRIM_HORIZON":
             pass
     iterator = ShardIterator(
-        stream.table_id,
+        shard.part.table_id,
         stream.label,
         group,
         first,
@@ -99,7 +98,7 @@ def _milliseconds(time_s: float) -> int:
     return math.floor(time_s * 1000 + 0.5)
 
 
-async def _is_lost(stream: StreamRow, shard: Shard, position: int, call: Call) -> bool:
+async def _is_lost(shard: Shard, position: int, call: Call) -> bool:
     """Whether a position is past the end at which `quorate recover` has cut the shard: its reader is at that end.
 
     Such a shard ends with many records that streams do not show. One that a split has filled has a single one.
@@ -107,7 +106,7 @@ async def _is_lost(stream: StreamRow, shard: Shard, position: int, call: Call) -
     first, last = shard.shard.first, shard.shard.last
     if last is None or not first < last < position:
         return False
-    page = await read(stream, shard.group, first, last, call.services, call.deadline)
+    page = await read(shard.part, shard.group, first, last, call.services, call.deadline)
     return not page.records and not page.trimmed
 
 
@@ -119,14 +118,14 @@ def _check(shard: Shard, position: int) -> None:
         raise TrimmedDataAccessError
 
 
-async def _first_since(stream: StreamRow, shard: Shard, timestamp_s: float, call: Call) -> int:
+async def _first_since(shard: Shard, timestamp_s: float, call: Call) -> int:
     """Position of the first record that is not older than a time."""
     position = max(shard.shard.first, shard.oldest)
     since_us = _milliseconds(timestamp_s) * 1000
     # A page without records is not the end: it may be trimmed, or hold only writes that changed nothing.
     while position <= shard.newest:
         page = await read(
-            stream,
+            shard.part,
             shard.group,
             shard.shard.first,
             position,

@@ -41,7 +41,7 @@ async def handle(request: UpdateKinesisStreamingDestinationInput, call: Call) ->
         if precision == (row.precision or "MILLISECOND"):
             raise ValidationError(
                 f"Invalid Request: Precision is already set to the desired value of {precision} "
-                f"for tableId: {table.uuid}, kdsArn: {arn}"
+                f"for tableId: {table.shown_uuid}, kdsArn: {arn}"
             )
         row = next_generation(replace(row, precision=precision), "UPDATING", call)
         return [update(row)], row

@@ -6,7 +6,7 @@ from typing import Any
 from catalog.resource_policies.requests import check_revision, without_document
 from datamodel.api.requests.tables import DeleteResourcePolicyInput
 from router.call import Call
-from router.operations.tables.policy_attachments import fetch_attachment, still_attached
+from router.operations.tables.policy_attachments import fetch_attachment
 from router.tables.management import change_catalog
 from runtime.cluster.catalog import WritePlan, update
 
@@ -15,11 +15,11 @@ async def handle(request: DeleteResourcePolicyInput, call: Call) -> Mapping[str,
     """Delete the policy and answer the revision that it had."""
 
     async def plan() -> WritePlan[Mapping[str, Any]]:
-        row, table = await fetch_attachment(request.ResourceArn, call)
+        row, _, guard = await fetch_attachment(request.ResourceArn, call)
         check_revision(row, request.ExpectedRevisionId, request.ResourceArn)
         if not row.document:
             return [], {}
-        writes = [update(without_document(row)), *still_attached(table)]
+        writes = [update(without_document(row)), guard]
         return writes, {"RevisionId": str(row.revision)}
 
     return await change_catalog(call, plan)

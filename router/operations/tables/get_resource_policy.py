@@ -12,7 +12,7 @@ from router.operations.tables.policy_attachments import current_directory, fetch
 
 async def handle(request: GetResourcePolicyInput, call: Call) -> Mapping[str, Any]:
     """Answer the document and its revision. A deleted user or role appears as its unique id."""
-    row, _ = await fetch_attachment(request.ResourceArn, call)
+    row = (await fetch_attachment(request.ResourceArn, call)).row
     document = row.document
     if not document:
         raise policy_not_found(request.ResourceArn)

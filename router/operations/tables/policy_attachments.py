@@ -16,7 +16,7 @@ from catalog.tables.table_descriptions import (
 from datamodel.policies.bindings import bind_principals, named_identities
 from datamodel.policies.grammar import InvalidPrincipal
 from router.call import Call
-from router.streams.stream_access import look_for_stream
+from router.streams.stream_access import fetch_newest_part, look_for_stream
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
 from runtime.cluster.catalog import RowWrite, unchanged
@@ -28,10 +28,12 @@ class Attachment(NamedTuple):
     Attributes:
         row: It has no document if the resource has no policy.
         table: The resource, or None if that is a stream.
+        guard: Goes with a change of the policy. A key conversion may give the resource another table id.
     """
 
     row: ResourcePolicyRow
     table: TableDescription | None
+    guard: RowWrite
 
 
 async def fetch_attachment(arn: str, call: Call) -> Attachment:
@@ -48,20 +50,16 @@ async def fetch_attachment(arn: str, call: Call) -> Attachment:
         if table is None:
             raise table_not_found(name)
         check_is_filled(table)
-        empty = ResourcePolicyRow(table.table_id, name)
+        empty, guard = ResourcePolicyRow(table.table_id, name), unchanged(table)
     else:
-        stream = await look_for_stream(name, label, call, call.deadline)
+        known = await look_for_stream(name, label, call, call.deadline)
+        stream = None if known is None else await fetch_newest_part(known, services, left_s(call))
         if stream is None:
             raise resource_not_found(arn)
-        empty = ResourcePolicyRow(stream.table_id, name, label)
+        empty, guard = ResourcePolicyRow(stream.table_id, name, label), unchanged(stream)
     row_name = policy_row_name(empty.table_id, empty.stream_label)
     row = await services.catalog.fetch(ResourcePolicyRow, row_name, left_s(call))
-    return Attachment(empty if row is None else replace(row, table_name=name), table)
-
-
-def still_attached(table: TableDescription | None) -> list[RowWrite]:
-    """Return the check that goes with a change of a table's policy. A key conversion may change the table's id."""
-    return [] if table is None else [unchanged(table)]
+    return Attachment(empty if row is None else replace(row, table_name=name), table, guard)
 
 
 async def check_and_bind(document: str, call: Call, *, for_stream: bool) -> dict[str, str]:

@@ -13,7 +13,6 @@ from router.call import Call
 from router.operations.tables.policy_attachments import (
     check_and_bind,
     fetch_attachment,
-    still_attached,
 )
 from router.operations.tables.tag_resource import check_can_tag
 from router.tables.management import change_catalog, now_ms
@@ -24,7 +23,7 @@ async def handle(request: PutResourcePolicyInput, call: Call) -> Mapping[str, An
     """Store the policy and answer its revision. The same policy again keeps its revision."""
 
     async def plan() -> WritePlan[int]:
-        row, table = await fetch_attachment(request.ResourceArn, call)
+        row, table, guard = await fetch_attachment(request.ResourceArn, call)
         bindings = await check_and_bind(request.Policy, call, for_stream=table is None)
         if table is not None:
             check_can_tag(table)
@@ -35,7 +34,7 @@ async def handle(request: PutResourcePolicyInput, call: Call) -> Mapping[str, An
         if not request.ConfirmRemoveSelfResourceAccess:
             authorise(_check_keeps_access, call, changed, table)
         write = update(changed) if row.version else insert(changed)
-        return [write, *still_attached(table)], changed.revision
+        return [write, guard], changed.revision
 
     return {"RevisionId": str(await change_catalog(call, plan))}
 

@@ -8,11 +8,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from catalog.rows import StreamRow
-from catalog.stored_rows import row_key
 from catalog.tables.table_descriptions import resource_not_found
 from catalog.tables.tags import check_tag_set
 from router.call import Call
-from router.streams.stream_access import look_for_stream
+from router.streams.stream_access import fetch_newest_part, look_for_stream
 from router.tables.management import change_catalog, left_s
 from runtime.cluster.catalog import (
     CatalogUnavailable,
@@ -81,7 +80,7 @@ async def _known(table_name: str, label: str, arn: str, call: Call) -> StreamRow
 
 
 async def _current(known: StreamRow, arn: str, call: Call, timeout_s: float) -> StreamRow:
-    row = await call.services.catalog.fetch_row(row_key(known), timeout_s)
-    if not isinstance(row, StreamRow):
+    row = await fetch_newest_part(known, call.services, timeout_s)
+    if row is None:
         raise resource_not_found(arn)
     return row

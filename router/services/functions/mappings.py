@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Final
 
 from catalog.rows import StreamRow
+from catalog.stream_parts import newest_table_id, parts_of
 from catalog.triggers.rows import (
     LATEST,
     FunctionRow,
@@ -65,11 +66,12 @@ def _stream(call: LambdaCall) -> StreamRow:
 
 async def _accept(call: LambdaCall, row: MappingRow) -> Members:
     """Check a new or changed mapping against the rest of the cluster, and return its description."""
+    own = newest_table_id(row.table_id, row.label, call.view.streams)
     for other in call.view.rows(MappingRow).values():
-        if other.id != row.id and (other.table_id, other.label, other.function) == (
-            row.table_id,
-            row.label,
-            row.function,
+        if (
+            other.id != row.id
+            and (other.label, other.function) == (row.label, row.function)
+            and newest_table_id(other.table_id, other.label, call.view.streams) == own
         ):
             raise Conflict(
                 f'The event source arn (" {source_arn(row, call.account)} ") and function (" {row.function} ") '
@@ -98,6 +100,9 @@ async def _create_mapping(call: LambdaCall) -> Members:
     (function, qualifier), stream = _named_function(call), _stream(call)
     if len(call.view.rows(MappingRow)) >= MAPPINGS_MAX:
         raise InvalidValue(f"A cluster can have at most {MAPPINGS_MAX} event source mappings")
+    settings = mapping_settings(call.request)
+    if settings.StartingPosition != "LATEST":
+        stream = parts_of(stream, call.view.streams)[0]
     row = MappingRow(
         id=call.new_id(),
         table_id=stream.table_id,
@@ -105,7 +110,7 @@ async def _create_mapping(call: LambdaCall) -> Members:
         label=stream.label,
         function=function,
         qualifier=qualifier,
-        settings=mapping_settings(call.request),
+        settings=settings,
         is_enabled=call.request.get("Enabled", True),
         transition="Creating",
         modified_ms=call.now_ms,

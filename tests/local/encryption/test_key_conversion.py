@@ -105,7 +105,7 @@ def settings_of(client):
     """Return what clients see of `orders`, without what a conversion is documented to change."""
     db = client("dynamodb")
     table = settled(db, "orders")
-    for name in ("TableId", "LatestStreamArn", "LatestStreamLabel", "ItemCount", "TableSizeBytes"):
+    for name in ("TableId", "ItemCount", "TableSizeBytes"):
         del table[name]
     for index in table["GlobalSecondaryIndexes"]:
         del index["ItemCount"], index["IndexSizeBytes"]
@@ -167,7 +167,7 @@ async def test_a_table_keeps_all_that_it_has_and_its_triggers_lose_nothing(tmp_p
             shown = await asyncio.to_thread(
                 cluster.client("lambda").get_event_source_mapping, UUID=mapping
             )
-            assert shown["EventSourceArn"] == new_stream != old_stream
+            assert shown["EventSourceArn"] == new_stream == old_stream
             await cluster.until(lambda view: destination.former_table_id not in view.tables_by_id)
 
             keys = view.rows(TableKeysRow)[str(destination.table_id)].keys
@@ -232,7 +232,7 @@ def check_fields(old, new):
     }
     assert changed == {
         *("table_id", "uuid", "key_schema", "status", "version", "rules_version", "archive"),
-        *("stream", "last_stream_label", "is_fenced"),
+        "is_fenced",
         *(
             "converts_to",
             "converted_from",
@@ -246,7 +246,7 @@ def check_fields(old, new):
 
 def test_the_largest_commit_point_fits_into_one_write():
     listed = LISTED_MAX + sum(ALIVE_MAX.values())
-    others = 2 + 3 + 4 + 2 + 4  # policy, stream, rows and rules, archive, the caller's jobs
+    others = 2 + 4 + 4 + 2 + 4  # policy, stream, rows and rules, archive, the caller's jobs
     assert 2 * (1 + GLOBAL_INDEXES_MAX) + listed + others <= ROWS_PER_WRITE
 
 

@@ -180,7 +180,7 @@ class PastReads:
             table, key = await self._open_item(request)
             page = admin_pb2.ItemHistory(
                 table_id=table.table_id,
-                uuid=table.uuid,
+                uuid=table.shown_uuid,
                 replica_uuids=_replica_uuids(table),
                 is_global=table.replication is not None,
                 rules_version=table.rules_version,
@@ -394,7 +394,7 @@ def _described(table: TableDescription, erasures: int) -> admin_pb2.PastTable:
     return admin_pb2.PastTable(
         name=table.name,
         table_id=table.table_id,
-        uuid=table.uuid,
+        uuid=table.shown_uuid,
         partition_name=schema.partition_name,
         partition_type=schema.partition_type,
         sort_name=schema.sort_name,
@@ -407,8 +407,11 @@ def _described(table: TableDescription, erasures: int) -> admin_pb2.PastTable:
 
 
 def _replica_uuids(table: TableDescription) -> list[str]:
-    members = () if table.strong is None else table.strong.members
-    return [each.table_uuid for each in members if each.table_uuid]
+    """Return the TableIds that a strong table may show in its regions. A `kept_uuid` is among the former ones."""
+    if table.strong is None:
+        return []
+    members = (each.table_uuid for each in table.strong.members if each.table_uuid)
+    return [*members, *(each.uuid for each in table.lineage.former)]
 
 
 def _pages(entries: Sequence[T], size_of: Callable[[T], int]) -> Iterator[Sequence[T]]:

@@ -34,4 +34,4 @@ async def handle(request: ListExportsInput, call: Call) -> Mapping[str, Any]:
 def _is_of(row: ExportRow, table: TableDescription) -> bool:
     """Whether an export is of this table, which had another TableId before its key conversion."""
     was_before = table.created_ms <= row.started_ms <= (table.keys_converted_ms or 0)
-    return row.table_uuid == table.uuid or (was_before and row.table_name == table.name)
+    return row.table_uuid == table.shown_uuid or (was_before and row.table_name == table.name)

@@ -19,9 +19,11 @@ from tests.simulation.strong.installation import A
 
 
 def records_of(regions, arn):
-    """Return the records of a stream that has ended."""
+    """Return the records of a stream's shards that have ended."""
     found = []
     for shard in regions.must(A, "DescribeStream", StreamArn=arn)["StreamDescription"]["Shards"]:
+        if "EndingSequenceNumber" not in shard["SequenceNumberRange"]:
+            continue
         start = {"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
         iterator = regions.must(A, "GetShardIterator", **start)["ShardIterator"]
         while iterator:
@@ -32,7 +34,7 @@ def records_of(regions, arn):
 
 
 def convert_with_a_stream(work):
-    """Convert a table that has expiries and tokens too, and return the ARN of its old stream."""
+    """Convert a table that has expiries and tokens too, and return the ARN of its stream."""
     regions, arn = work.regions, work.enable_stream()
     live = {"Enabled": True, "AttributeName": "until"}
     regions.must(A, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=live)

@@ -34,7 +34,7 @@ class Readers:
 
     async def start(self, count, table="Things", position=NEWEST):
         stream = mock.Mock(table_name=table)
-        shard = Shard("shard", None, 7, StreamShard("label", 1), NEWEST, 1)
+        shard = Shard("shard", None, 7, StreamShard("label", 1), NEWEST, 1, stream)
         reads = (self._reader._ask(stream, shard, position, inf) for _ in range(count))
         tasks = list(map(asyncio.create_task, reads))
         await self.settle()

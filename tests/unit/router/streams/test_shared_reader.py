@@ -9,7 +9,7 @@ from proto.wire.feed_messages import FeedPage, StreamShard
 from router.streams import shared_reader
 from router.streams.stream_access import Shard
 
-SHARD = Shard("shard", None, 7, StreamShard("label", 1), 9, 1)
+SHARD = Shard("shard", None, 7, StreamShard("label", 1), 9, 1, mock.Mock())
 
 
 @pytest.mark.parametrize("order", [(1, 4), (4, 1)])
