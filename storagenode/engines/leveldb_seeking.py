@@ -1,8 +1,8 @@
 """The cursor of Queries and Scans, which seeks past the dead records that earlier cursors had to step over.
 
-It times its first steps, and enters what it has read into the `range_cache` after a slow one. The clock decides
-only how a record is found, never which. It uses plyvel's raw iterator, which reports a read error at the step that
-meets it: so a block that cannot be read is never cached as empty.
+It times its first steps, and those from a stop key or an anchor on. After a slow one it enters what it has read
+into the `range_cache`. The clock decides only how a record is found, never which. It uses plyvel's raw iterator,
+which reports a read error at the step that meets it: so a block that cannot be read is never cached as empty.
 """
 
 from collections.abc import Iterator
@@ -26,15 +26,18 @@ class SeekingCursor(StopKeyCursor):
 
     __slots__ = (
         "_above",
+        "_anchor",
         "_cache",
         "_end",
         "_found",
         "_hit",
+        "_hits",
         "_is_paused",
         "_is_reverse",
         "_iterator",
         "_journal",
         "_journal_length",
+        "_last",
         "_now",
         "_prefix",
         "_slow_steps",
@@ -57,16 +60,18 @@ class SeekingCursor(StopKeyCursor):
         super().__init__(stop_keys, pauses=True)
         self._start, self._end = start, end = bounds
         self._cache, self._prefix, self._is_reverse = cache, prefix, reverse
-        hit, journal, self._journal_length = cache.look_up(
-            prefix, end if reverse else start, reverse
-        )
+        hits, journal, self._journal_length = cache.look_up(prefix, start, end, reverse)
         try:
             self._iterator = iterator = database.raw_iterator(verify_checksums=True)
         except plyvel().Error as error:
             raise failure(error) from error
         if journal is None or not cache.is_unchanged(journal, self._journal_length):
-            hit = journal = None  # another thread writes, and the iterator may or may not show that
-        self._hit, self._journal = hit, journal
+            # Another thread writes, and the iterator may or may not show that.
+            hits, journal = {}, None
+        hit = hits.pop(None, None)
+        self._hit, self._hits, self._journal = hit, hits, journal
+        self._anchor: bytes | None = None
+        self._last = b""  # the key that was returned last
         self._slow_steps = hit.slow_steps if hit else {}
         self._step = iterator.prev if reverse else iterator.next
         self._found: list[bytes] | None = []  # None once the steps are no longer timed
@@ -96,6 +101,8 @@ class SeekingCursor(StopKeyCursor):
             if pair is not None and (
                 pair[1] == STOP_VALUE or not self._start <= pair[0] < self._end
             ):
+                if found is None and self._journal is not None and pair[1] == STOP_VALUE:
+                    found, began = self._begin_again(None), self._now()
                 pair = self._pass_stop_keys()
             if found is not None:
                 if (took_s := self._now() - began) >= SLOW_STEP_S:
@@ -106,13 +113,25 @@ class SeekingCursor(StopKeyCursor):
             raise failure(error) from error
         if pair is None:
             raise self._finish()
+        self._last = pair[0]
         if found is not None:
             self._is_paused = pair[1] is None
-            if not self._is_paused:
-                found.append(pair[0])
-                if len(found) >= self._timed_steps or self._journal is None:
-                    self._found = self._journal = None
+            if self._is_paused:
+                return pair
+            found.append(pair[0])
+            if len(found) >= self._timed_steps or self._journal is None:
+                self._found = None
+        if self._hits and pair[0] in self._hits:
+            # Probe: a cursor comes to the anchor of a cached range.
+            self._begin_again(self._hits[pair[0]])
         return pair
+
+    def _begin_again(self, hit: Hit | None) -> list[bytes]:
+        """Make the last live key the anchor, and time the steps from there. Returns what has been found since."""
+        self._anchor, self._above = self._last, self._last + b"\0"
+        self._hit, self._slow_steps = hit, hit.slow_steps if hit else {}
+        self._found, self._timed_steps = [self._last], STEPS_MAX
+        return self._found
 
     def _move(self, number: int) -> None:
         """Move towards the record that has `number` others before it, with a seek where that is quicker."""
@@ -170,7 +189,7 @@ class SeekingCursor(StopKeyCursor):
         return None
 
     def _enter(self, found: list[bytes], pair: tuple[bytes, Any] | None, cost_s: float) -> None:
-        """Count a slow step, and cache the range from the cursor's origin to the iterator, unless it is cached."""
+        """Count a slow step, and cache the range from the origin or anchor to the iterator, unless it is cached."""
         hit, number = self._hit, len(found)
         self._slow_steps[number] = self._slow_steps.get(number, 0) + 1
         if (journal := self._journal) is None or (hit is not None and number < len(hit.keys)):
@@ -183,7 +202,8 @@ class SeekingCursor(StopKeyCursor):
             lowest, highest = outside + b"\0", outside
         else:
             lowest, highest = b"", b"\xff"
-        start, end = (lowest, self._above) if self._is_reverse else (self._start, highest)
+        origin = self._anchor or self._start
+        start, end = (lowest, self._above) if self._is_reverse else (origin, highest)
         read = CachedRange(
             max(start, self._prefix),
             min(end, behind(self._prefix)),
@@ -191,6 +211,7 @@ class SeekingCursor(StopKeyCursor):
             is_reverse=self._is_reverse,
             cost_s=cost_s,
             slow_steps=self._slow_steps,
+            anchor=self._anchor,
         )
         self._cache.enter(self._prefix, read, journal, self._journal_length)
 
@@ -209,7 +230,7 @@ class SeekingCursor(StopKeyCursor):
             raise NotImplementedError
         # It begins anew, and without the cache, which is of a later state by now.
         self._hit = self._journal = None
-        self._found, self._slow_steps, self._is_paused = [], {}, False
+        self._found, self._hits, self._slow_steps, self._is_paused = [], {}, {}, False
         self._start, self._step = max(key, self._start), self._iterator.next
 
     def close(self) -> None:

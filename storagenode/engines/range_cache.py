@@ -7,6 +7,10 @@ So a cursor that took a slow step enters the range that it has read, with its li
 those (`leveldb_seeking`). Every write updates the ranges that it touches, so a range lists exactly the keys that
 exist in it. The cache holds no values and lives in memory only. Any range may be shortened or dropped at any time.
 
+A cursor has this help for its first steps. Dead records may also lie further on, as behind the stuck messages of a
+queue. A cursor that meets stop keys there begins another range at the last live key, the range's *anchor*. Later
+cursors that come to that key go on as if they had begun there.
+
 Compacting such a range would be due every few thousand deletions, and rewrites whole tables on each level.
 Remembering only its first live key would help neither a reverse Query nor an item that is updated. A dead record
 outside the cache is still passed once, so the first Query after a start pays in full.
@@ -24,7 +28,7 @@ from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE
 from storagenode.engines.engine import DATA, Mutation
 
 STEPS_MAX: Final = 32
-"""How many of its first records a cursor finds with the cache's help. It steps to the others."""
+"""How many records a cursor finds with the help of one range, from its origin or an anchor on."""
 SAMPLED_SHARE: Final = 0.125
 """The share of cursors that time all those steps. Timing doubles the cost of a step, so the others stop after the
 first, or after the last that is known to be slow, unless their whole range is cached."""
@@ -72,12 +76,23 @@ class CachedRange:
 
     Attributes:
         keys: In ascending order.
+        anchor: The key at which cursors enter the range; None if they do so by beginning anywhere in it.
         cost_s: How long the slow steps through it took.
         slow_steps: For the number of a step, in how many cursors in a row it was slow. Cursors update it.
         is_used: Whether a cursor has begun in it since the last sweep.
     """
 
-    __slots__ = ("cost_s", "end", "is_reverse", "is_used", "keys", "size", "slow_steps", "start")
+    __slots__ = (
+        "anchor",
+        "cost_s",
+        "end",
+        "is_reverse",
+        "is_used",
+        "keys",
+        "size",
+        "slow_steps",
+        "start",
+    )
 
     def __init__(
         self,
@@ -88,13 +103,27 @@ class CachedRange:
         is_reverse: bool,
         cost_s: float,
         slow_steps: dict[int, int],
+        anchor: bytes | None = None,
     ) -> None:
         self.start, self.end, self.keys = start, end, keys
-        self.is_reverse = is_reverse
+        self.is_reverse, self.anchor = is_reverse, anchor
         self.cost_s = cost_s
         self.slow_steps = slow_steps
         self.is_used = True
         self.size = RANGE_OVERHEAD_BYTES + len(start) + len(end) + _size_of(keys)
+
+    def ahead_of(self, origin: bytes) -> "Hit":
+        """Return what a cursor needs that begins within the range."""
+        self.is_used = True
+        at, most = bisect_left(self.keys, origin), STEPS_MAX + 1  # an anchor takes no step
+        if self.is_reverse:
+            return Hit(self.keys[max(at - most, 0) : at][::-1], self.start, self.slow_steps)
+        return Hit(self.keys[at : at + most], self.end, self.slow_steps)
+
+    def has_lost_anchor(self) -> bool:
+        """Whether the anchor has been deleted, so that no cursor comes to it."""
+        first = self.keys[-1:] if self.is_reverse else self.keys[:1]
+        return self.anchor is not None and first != [self.anchor]
 
     def apply(self, key: bytes, exists: bool) -> int:
         """Apply the write of a key inside the range. Return by how many bytes the range has grown."""
@@ -139,7 +168,7 @@ class Hit(NamedTuple):
     """What the cache knows of the keys ahead of a cursor.
 
     Attributes:
-        keys: The first keys in the cursor's direction, `STEPS_MAX` at most. They may lie beyond its range.
+        keys: The first keys in the cursor's direction: all, or enough for its steps. They may lie beyond its range.
         edge: Where the cached range ends in that direction.
         slow_steps: See `CachedRange`.
     """
@@ -182,29 +211,31 @@ class RangeCache:
         self._lock = threading.Lock()  # never held during a call of LevelDB
 
     def look_up(
-        self, prefix: bytes, origin: bytes, is_reverse: bool
-    ) -> tuple[Hit | None, Journal | None, int]:
-        """Return what is known ahead of a cursor that begins at `origin`, the journal, and the journal's length.
+        self, prefix: bytes, start: bytes, end: bytes, is_reverse: bool
+    ) -> tuple[dict[bytes | None, Hit], Journal | None, int]:
+        """Return what is known ahead of a new cursor, the journal, and the journal's length.
 
-        They fit an iterator that is opened next only if `is_unchanged` says so afterwards.
+        The hits are by anchor, and under None is that of the cursor's origin. They fit an iterator that is opened
+        next only if `is_unchanged` says so afterwards.
         """
         with self._lock:
             self.is_active = True
             if self._is_writing():
-                return None, None, 0
+                return {}, None, 0
             if (journal := self._journal()) is None:
                 journal = Journal()
                 self._journal = weakref.ref(journal)
+            hits: dict[bytes | None, Hit] = {}
+            origin = end if is_reverse else start
             for each in self._ranges.get(prefix, ()):
-                if each.is_reverse == is_reverse and each.start <= origin <= each.end:
-                    each.is_used = True
-                    at = bisect_left(each.keys, origin)
-                    if is_reverse:
-                        keys, edge = each.keys[max(at - STEPS_MAX, 0) : at][::-1], each.start
-                    else:
-                        keys, edge = each.keys[at : at + STEPS_MAX], each.end
-                    return Hit(keys, edge, each.slow_steps), journal, len(journal)
-            return None, journal, len(journal)
+                if each.is_reverse != is_reverse:
+                    continue
+                if each.anchor is None:
+                    if each.start <= origin <= each.end:
+                        hits[None] = each.ahead_of(origin)
+                elif start <= each.anchor < end and not each.has_lost_anchor():
+                    hits[each.anchor] = each.ahead_of(each.end if is_reverse else each.start)
+            return hits, journal, len(journal)
 
     def takes_sample(self) -> bool:
         """Return True for `SAMPLED_SHARE` of the calls. They have no period, which a client's polls could share."""
@@ -227,7 +258,9 @@ class RangeCache:
             others = []
             for each in self._ranges.get(prefix, ()):
                 touches = each.start <= new.end and new.start <= each.end
-                if touches and each.is_reverse == new.is_reverse:
+                if each.has_lost_anchor():
+                    self.size -= each.size
+                elif touches and (each.is_reverse, each.anchor) == (new.is_reverse, new.anchor):
                     # Probe: two cached ranges are joined.
                     new.absorb(each)
                     self.size -= each.size

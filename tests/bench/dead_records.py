@@ -1,9 +1,10 @@
-"""What dead records add to a Query with Limit 1: `python -m tests.bench dead_records`.
+"""What dead records add to a Query: `python -m tests.bench dead_records`.
 
 One storage node holds a table with a local and a global index. Under one partition key, items are put and deleted
 as in a queue, or one item is updated. After every `ROUND_CHANGES` changes, the table and each index get one Query
-in each direction, and the node's CPU time is read around it. "At first" is the mean while the same changes go to
-another table. "At last" is the mean of the last rounds.
+with Limit 1 in each direction, and the node's CPU time is read around it. With stuck messages, the Query returns
+those and all that wait behind them. "At first" is the mean while the same changes go to another table. "At last" is
+the mean of the last rounds.
 """
 
 import argparse
@@ -21,13 +22,15 @@ from tests.cluster.harness import LocalCluster, running_cluster, wait_until
 from tests.cluster.workload import WireClient
 from tests.support import queues
 
-LOADS = ("short_queue", "long_queue", "one_item")
+LOADS = ("short_queue", "long_queue", "stuck_messages", "one_item")
 ROUND_CHANGES = 100
 MEASURED_ROUNDS = 100
 BATCH_ITEMS = 25
 WRITERS = 10
 BACKLOG = 2000
 """The items that wait in the long queue."""
+STUCK, STUCK_BACKLOG, STUCK_LIMIT = 40, 10, 100
+"""The messages that stay in front of a queue, those that wait behind them, and the Limit of its polls."""
 POLLS = list(itertools.product(queues.INDEXES, (True, False)))
 
 
@@ -37,6 +40,7 @@ class Bench:
     def __init__(self, cluster: LocalCluster) -> None:
         self._clients = [WireClient(cluster.http, timeout_s=60) for _ in range(WRITERS)]
         self._call = self._clients[0].call
+        self._limit = 1
         self._pids = [node["pid"] for node in cluster.processes("storagenode")]
 
     def short_queue(self, table: str, first: int, backlog: int = 1) -> None:
@@ -48,6 +52,10 @@ class Bench:
     def long_queue(self, table: str, first: int) -> None:
         """Do the same with more waiting items than a range of the engine's cache lists."""
         self.short_queue(table, first, BACKLOG)
+
+    def stuck_messages(self, table: str, first: int) -> None:
+        """Do the same behind messages that are never deleted, which `measure` has put."""
+        self.short_queue(table, first, STUCK_BACKLOG)
 
     def one_item(self, table: str, first: int) -> None:
         """Overwrite one item, which moves its entries in the indexes."""
@@ -65,7 +73,9 @@ class Bench:
         table, other = load.__name__, f"{load.__name__}_other"
         self._create(table)
         self._create(other)
-        self._write(table, queues.puts(range(1)))
+        is_stuck = load == self.stuck_messages
+        self._limit = STUCK_LIMIT if is_stuck else 1
+        self._write(table, queues.puts(range(-STUCK, STUCK_BACKLOG) if is_stuck else range(1)))
         firsts = range(0, changes, ROUND_CHANGES)
         before = [self._round(load, other, first, table) for first in firsts[:MEASURED_ROUNDS]]
         after = [self._round(load, table, first, table) for first in firsts][-MEASURED_ROUNDS:]
@@ -88,7 +98,9 @@ class Bench:
         costs = []
         for index, is_forward in POLLS:
             began = cpu_seconds(self._pids)
-            self._call("Query", TableName=polled, **queues.poll(index, is_forward))
+            self._call(
+                "Query", TableName=polled, **queues.poll(index, is_forward, limit=self._limit)
+            )
             costs.append(cpu_seconds(self._pids) - began)
         return costs
 
@@ -114,10 +126,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--changes", type=int, default=100_000, help="deletions or updates")
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS)
+    parser.add_argument("--encryption", choices=("on", "off"), default="on", help="on hides keys")
     options = parser.parse_args()
     if options.changes < 1:
         parser.error("--changes must be at least 1")
     flags = ("--storage-nodes", "1", "--throughput", "report", *UNDIVIDED)
+    flags += ("--encryption", options.encryption)
     with (
         tempfile.TemporaryDirectory() as scratch,
         running_cluster(Path(scratch) / "data", *flags) as cluster,

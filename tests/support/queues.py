@@ -42,11 +42,13 @@ def deletions(numbers: range) -> list[dict[str, Any]]:
     return [{"DeleteRequest": {"Key": key(number)}} for number in numbers]
 
 
-def poll(index: str | None, is_forward: bool, queue: str = "queue") -> dict[str, Any]:
-    """A Query for the first or the last item, without the table's name."""
+def poll(
+    index: str | None, is_forward: bool, queue: str = "queue", limit: int = 1
+) -> dict[str, Any]:
+    """A Query for the first or the last items, without the table's name."""
     return {
         "KeyConditionExpression": "pk = :queue",
         "ExpressionAttributeValues": {":queue": {"S": queue}},
         "ScanIndexForward": is_forward,
-        "Limit": 1,
+        "Limit": limit,
     } | ({"IndexName": index} if index else {})

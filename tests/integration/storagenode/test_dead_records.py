@@ -128,3 +128,48 @@ def test_a_poll_costs_at_most_three_times_what_it_did(tmp_path, load):
 def test_without_the_cache_a_twentieth_of_the_load_costs_more(tmp_path, monkeypatch, load):
     monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", float("inf"))
     assert records_passed(tmp_path, load, CHANGES // 20)["last"] > 2 * QUERY_RECORDS
+
+
+STUCK, WAITING, DELETIONS = 40, 10, 80_000
+# Whether a message is never deleted.
+STUCK_MESSAGES = {
+    "in front": lambda n: n < STUCK,
+    "far in front": lambda n: n < 10 * STUCK,
+    "all along": lambda n: n % (DELETIONS // STUCK) == 0,
+}
+
+
+def passed_behind_stuck_messages(path, is_stuck, deletions):
+    """For each direction, the dead records that a poll of the whole queue passes in the last tenth of the load."""
+    costs, live = {False: [], True: []}, {}
+    with closing(LevelEngine(path, now=lambda: database.passed * RECORD_S)) as engine:
+        engine._db = database = CountingDatabase(engine._db)
+        for first in range(0, deletions, ROUND):
+            puts = range(first + WAITING if first else 0, first + ROUND + WAITING)
+            batch = [(key(n), b"v") for n in puts]
+            batch += [(key(n), None) for n in range(first, first + ROUND) if not is_stuck(n)]
+            engine.write(batch)
+            for written, value in batch:
+                insort(database.records, written)
+                live[written] = value
+                if value is None:
+                    del live[written]
+            for reverse, cost in costs.items():
+                before = database.passed
+                with closing(engine.walk(QUEUE, QUEUE + TOP, reverse=reverse)) as cursor:
+                    found = [each for each, value in cursor if value is not None]
+                assert found == sorted(live, reverse=reverse)
+                cost.append(database.passed - before - len(found))
+    return [mean(cost[-len(cost) // 10 :]) for cost in costs.values()]
+
+
+@pytest.mark.parametrize("place", STUCK_MESSAGES)
+def test_a_poll_behind_stuck_messages_costs_at_most_twice_what_it_did(tmp_path, place):
+    passed = passed_behind_stuck_messages(tmp_path, STUCK_MESSAGES[place], DELETIONS)
+    assert max(passed) <= 2 * QUERY_RECORDS, passed
+
+
+def test_without_anchors_a_twentieth_of_those_deletions_cost_more(tmp_path, monkeypatch):
+    monkeypatch.setattr(leveldb_seeking.SeekingCursor, "_begin_again", lambda *_: None)
+    is_stuck = STUCK_MESSAGES["in front"]
+    assert passed_behind_stuck_messages(tmp_path, is_stuck, DELETIONS // 20)[0] > 10 * QUERY_RECORDS
