@@ -116,7 +116,10 @@ def _begin_another_log(path: Path, history: History, rng: random.Random) -> None
                 break  # the power cut takes the rest
             new += leveldb_log._record(leveldb_log.FULL, batch)
     numbers = [int(each.stem) for each in path.iterdir() if each.stem.isdecimal()]
-    logs[0].write_bytes(data[:cut])
+    # The older log may lose whole batches, or all. Only the sequence numbers show that.
+    kept = rng.choice((cut, synced, rng.choice([end for end in cuts if end <= cut])))
+    history.trace.append(f"  of {cut} bytes, {logs[0].name} keeps {kept} before a new log")
+    logs[0].write_bytes(data[:kept])
     (path / f"{max(numbers) + 1:06d}.log").write_bytes(new)
     took_effect("a power cut meets two logs of LevelDB")
 
@@ -124,9 +127,13 @@ def _begin_another_log(path: Path, history: History, rng: random.Random) -> None
 def cut_power(path: Path, history: History, rng: random.Random) -> None:
     """Take some of the unsynced bytes from the end of each file, and perhaps leave other bytes there."""
     history.safe = history.durable
+    files = _appended_files(path)
     if rng.random() < 0.5:
         _begin_another_log(path, history, rng)
-    for file in _appended_files(path):
+        files = [
+            each for each in _appended_files(path) if each.suffix != ".log" or rng.random() < 0.3
+        ]
+    for file in files:
         data, synced = file.read_bytes(), history.synced.get(file.name, 0)
         if synced < len(data):
             kept = rng.choice((synced, *2 * [rng.randrange(synced, len(data))]))

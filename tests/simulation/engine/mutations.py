@@ -147,6 +147,13 @@ REWRITES = {
         "expected not in (None, sequence)",
         "sequence < (expected or 0)",
     ),
+    "a log counts behind an emptied one": (
+        "no-prefix",
+        leveldb_log,
+        "cut_to_prefix",
+        "is None and ends_no_empty_log",
+        "is None and False",
+    ),
     "a batch is written key by key": (
         "no-prefix",
         LevelEngine,

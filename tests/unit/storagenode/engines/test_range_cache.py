@@ -109,14 +109,14 @@ def cache():
 
 def enter(cache, start, cost_s=1, meanwhile=(), reverse=False):
     prefix = start[: len(QUEUE)]
-    _, journal, length = cache.look_up(prefix, start, reverse)
+    _, journal, length = cache.look_up(prefix, start, start, reverse)
     cache.note(meanwhile)
     new = CachedRange(start, start + b"\xff", [], is_reverse=reverse, cost_s=cost_s, slow_steps={})
     cache.enter(prefix, new, journal, length)
 
 
 def hit(cache, origin, reverse=False):
-    return cache.look_up(origin[: len(QUEUE)], origin, reverse)[0]
+    return cache.look_up(origin[: len(QUEUE)], origin, origin, reverse)[0].get(None)
 
 
 @pytest.mark.parametrize("more", [0, 1])
