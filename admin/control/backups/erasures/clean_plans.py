@@ -63,13 +63,16 @@ class CleanPlans:
         if not erased.rows:
             return plan
         store, erased_us, pieces = self._prefix.store, erased.last_us, []
-        for piece in plan.pieces:
+        for number, piece in enumerate(plan.pieces):
             if (
                 plan.at_us <= erased_us
                 or await first_change_us(store, piece, plan.at_us) <= erased_us
             ):
                 # Two admins that copy at once write the same objects, or else to different folders.
-                source = msgspec.msgpack.encode((row.backup_id, piece, erased.count(plan.at_us)))
+                # The name leaves out the piece's bounds, since it would confirm a guess of those keys.
+                source = msgspec.msgpack.encode(
+                    (row.backup_id, number, piece.base, piece.runs, erased.count(plan.at_us))
+                )
                 name = blake2b(source, digest_size=8).hexdigest()
                 folder = f"{table_folder(self._prefix.folder, table.uuid)}/copy-{name}"
                 one = msgspec.structs.replace(plan, pieces=[piece])
