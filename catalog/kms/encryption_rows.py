@@ -67,12 +67,14 @@ class DiskState:
         generation: That of its last finished conversion; 0 while anything on it is plain.
         note: The message for operators: what the node is converting, or what holds it up.
         signs: Whether the node's release signs the objects that it writes under table keys.
+        hidden: The generation under which all keys of its engine are hidden; 0 while a file may show one.
     """
 
     master_key_id: str = ""
     generation: int = 0
     note: str = ""
     signs: bool = False
+    hidden: int = 0
 
 
 @dataclass(frozen=True, slots=True)

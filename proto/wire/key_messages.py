@@ -26,12 +26,14 @@ class KeyOrder:
         master_key_id: The master key for node keys and backups.
         tables: By table id.
         secrets: By public key. A node keeps a secret that is absent here, as when the key service is away.
+        hiding_zone: The zone whose nodes have the turn to hide their old keys.
     """
 
     generation: int = 0
     master_key_id: str = ""
     tables: dict[int, TableOrder] = field(default_factory=dict)
     secrets: dict[bytes, bytes] = field(default_factory=dict, repr=False)
+    hiding_zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,7 @@ class KeyReport:
         unknown_keys: By table id, keys that it has and the order lacks: `quorate recover` has undone them.
         secrets: The secrets that it has and the order lacks. A new admin passes them on to nodes that restart.
         master_key_ids: The ids of the master keys that it is given now.
+        wants_turn: Whether it has old keys to hide, and the room to do so.
     """
 
     disk: DiskState
@@ -52,3 +55,4 @@ class KeyReport:
     unknown_keys: dict[int, tuple[TableKey, ...]] = field(default_factory=dict)
     secrets: dict[bytes, bytes] = field(default_factory=dict, repr=False)
     master_key_ids: tuple[str, ...] = ()
+    wants_turn: bool = False

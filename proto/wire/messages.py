@@ -343,6 +343,7 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     `quorate recover` has given up; a node that knows any also sends this message unasked. `is_encrypted` tells a
     new disk to encrypt from its start. `master_key_id` names the master key of the node's disk or, while the node
     knows no cluster, the one under which it would found one. `batch` is the present value of `Hello.batch`.
+    `cluster_version` is the one that the node has adopted, so that a new disk begins with its formats.
     """
 
     id: int
@@ -355,6 +356,7 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     is_encrypted: bool = False
     master_key_id: str = ""
     batch: int = 0
+    cluster_version: int = 0
 
 
 class Value(msgspec.Struct, array_like=True, tag=31, gc=False, frozen=True):

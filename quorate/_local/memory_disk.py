@@ -15,7 +15,7 @@ def memory_disk() -> Disk:
     """An empty disk in memory."""
     return Disk(
         directory=_NoDirectory(),
-        open_engine=PagedEngine,
+        open_engine=lambda _: PagedEngine(),
         open_log=lambda _segment_bytes: _DiscardedLog(),
         exit=os._exit,
         replace=_exit_damaged,

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -19,7 +20,8 @@ from storagenode.assembly.supervisor import EXIT_CONFIGURATION
 from storagenode.data_directory import DamagedDirectory
 from storagenode.encryption.conversion import Conversion
 from storagenode.encryption.disk_keys import unknown_keys
-from storagenode.encryption.key_file import decode_key_file
+from storagenode.encryption.key_file import KeyFile, decode_key_file
+from storagenode.encryption.key_hiding import KeyHiding
 from storagenode.joining.bootstrap import Belong
 from storagenode.monitoring.metrics import gauge
 from storagenode.workers.conversions.erasure import Erasures
@@ -39,6 +41,14 @@ class Encryption(Feature):
     def __init__(self, core: Core) -> None:
         self._core, self._keys = core, core.keys
         self._conversion = Conversion(core.keys, core.engine, self._groups_of, self._renew_files)
+        self._hiding = KeyHiding(
+            core.keys,
+            core.engine,
+            self._conversion,
+            core.reserve.room_bytes,
+            core.disk.size_bytes,
+            core.platform.now,
+        )
         self._erasures = Erasures(core.node, core.engine, core.checkpoints.take)
         self._purges = Purges(core.node, core.engine, core.checkpoints.take, self._renew_files)
         self._order, self._order_id = KeyOrder(), b""
@@ -59,6 +69,8 @@ class Encryption(Feature):
         if await self._keys.begin(is_empty=is_empty, in_use=belong.master_key_ids):
             self._conversion.wake.set()
             if is_empty:
+                await core.peers.gate.raise_to(belong.cluster_version)
+                await self._hiding.begin_hidden()
                 extra = {"master_key_id": self._keys.file.master_key_id}
                 log.info("this disk is encrypted: keep a copy of the master key", extra=extra)
 
@@ -118,8 +130,8 @@ class Encryption(Feature):
         return ""
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
-        """Return the tasks that convert old data, and that remove plain keys and erased items from the files."""
-        return (self._conversion.run, self._erasures.run, self._purges.run)
+        """Return the tasks that convert old data and keys, and that remove erased ones from the files."""
+        return (self._conversion.run, self._hiding.run, self._erasures.run, self._purges.run)
 
     def metrics(self) -> Iterator[Metric]:
         """Yield whether the disk is encrypted, and how many tables cannot be read."""
@@ -144,6 +156,7 @@ class Encryption(Feature):
             await self._orders.make(lambda: self._apply_order(order, request.order_id))
         elif self._keys.problem:  # the file of master keys may have changed
             await self._orders.make(lambda: self._apply_order(self._order, self._order_id))
+        self._hiding.set_turn(has_turn=self._order.hiding_zone == self._core.options.az)
         return control_pb2.SetKeysResponse(
             node_id=self._core.presence.identity.node_id,
             order_id=self._order_id,
@@ -225,19 +238,25 @@ class Encryption(Feature):
                 if public not in order.secrets
             },
             keys.given_ids(),
+            self._hiding.wants_turn,
         )
 
     def _disk_state(self) -> DiskState:
-        """Return how far the disk is encrypted. Plain data that was set aside after damage counts against it."""
+        """Return how far the disk is encrypted. What was set aside after damage counts against it."""
         file = self._keys.file
+        note = self._keys.problem or self._conversion.progress or self._hiding.note()
+        state = DiskState(file.master_key_id, file.converted, note, signs=True, hidden=file.hidden)
         for path, content in self._core.disk.keys_set_aside() if file.converted else ():
             with suppress(DamagedDirectory):
-                if content is None or not decode_key_file(content).converted:
-                    return DiskState(
-                        file.master_key_id, 0, f"has plain data in {path}: delete that", signs=True
+                aside = KeyFile() if content is None else decode_key_file(content)
+                if not aside.converted:
+                    note = f"has plain data in {path}: delete that"
+                    return replace(state, generation=0, hidden=0, note=note)
+                if file.hidden and not aside.hidden:
+                    state = replace(
+                        state, hidden=0, note=f"has readable keys in {path}: delete that"
                     )
-        note = self._keys.problem or self._conversion.progress
-        return DiskState(file.master_key_id, file.converted, note, signs=True)
+        return state
 
     def _held_tables(self) -> set[int]:
         return {replica.table_id for replica in self._core.node.replicas.values()}

@@ -3,9 +3,11 @@
     under a node key     C1 'N' · number of the key u16 · nonce · ciphertext · tag
     under a table key    C1 'T' · start of the public key (8) · ephemeral public key (32) · nonce · ciphertext · tag
                          · CRC-32 of the engine key and all before
+    wrapped              C1 'W' · an item under a table key, as a value under a node key
 
 No plain record begins with C1. The associated data is a value's engine key, or a block's place. The checksum lets a
-node verify and copy a table that it cannot read.
+node verify and copy a table that it cannot read. It would also confirm a guess of the engine key, so a disk that
+hides its keys stores such an item wrapped.
 
 A virtual machine can be set back or cloned with its memory, so no nonce comes from a state in this process. Each
 call asks the kernel for 96 bits, and the values of one batch count up from those. It asks only when it has all the
@@ -38,6 +40,7 @@ Decrypt: TypeAlias = Callable[[bytes, bytes, bool], bytes]
 
 NODE_MARK: Final = b"\xc1N"
 TABLE_MARK: Final = b"\xc1T"
+WRAPPED_MARK: Final = b"\xc1W"
 ENCRYPTED_KINDS: Final = kinds_with(Protection.RECORD, Protection.NODE_KEY)
 """The first bytes of the engine keys whose values are encrypted."""
 RECORD_KINDS: Final = kinds_with(Protection.RECORD)
@@ -72,12 +75,18 @@ class DiskCipher:
         allows_plain: Whether the disk may hold plain records. Otherwise such a record is forged or from an old
             file.
         node_head: Prefix of every value encrypted with the newest node key; empty if there is no node key.
+        node_keys: The disk's node keys, the newest last. The engine derives those that hide its keys from them.
+        hides_keys: Whether the disk may get the formats of `Version.HIDDEN_KEYS`, once it has a node key.
+        allows_plain_keys: Whether the engine may still have keys that are not hidden.
     """
 
     def __init__(self) -> None:
         self.is_used = False
         self.allows_plain = True
         self.node_head = b""
+        self.node_keys: Sequence[bytes] = ()
+        self.hides_keys = False
+        self.allows_plain_keys = True
         self._random_bytes: Callable[[int], bytes]  # comes with the keys
         self._failures: tuple[type[Exception], ...] = ()
         self._node_keys: dict[bytes, AESGCM] = {}  # by head
@@ -111,6 +120,7 @@ class DiskCipher:
         self._node_keys = {
             NODE_MARK + n.to_bytes(2, "big"): _aes(key) for n, key in enumerate(node_keys)
         }
+        self.node_keys = tuple(node_keys)
         self.node_head = max(self._node_keys, default=b"")
         self._secrets = {
             _name(public): secrets.get(public) for keys in tables.values() for public in keys
@@ -164,12 +174,26 @@ class DiskCipher:
                 try:
                     record = self.decrypt(key, record, False)
                 except (Corruption, LockedRecord):
-                    return record
+                    return self._wrapped(key, record)
             if (writer := self._writers.get(_table_of(key, record))) is not None:
                 value = writer[0] + nonce + writer[1].encrypt(nonce, record, key)
-                return value + crc32(value, crc32(key)).to_bytes(4, "big")
+                return self._wrapped(key, value + crc32(value, crc32(key)).to_bytes(4, "big"))
         head = self.node_head
         return head + nonce + self._node_keys[head].encrypt(nonce, record, key) if head else record
+
+    def _wrapped(self, key: bytes, value: bytes) -> bytes:
+        """Return a value under a table key as this disk stores it. The key of a feed record is no secret."""
+        if self.hides_keys and self.node_head and key.startswith(DATA):
+            return WRAPPED_MARK + self.encrypt_block(value, key)
+        return value
+
+    def _unwrapped(self, key: bytes, value: bytes) -> bytes:
+        """Undo `_wrapped`. Raises `Corruption`."""
+        if not _is_wrapped(key, value):
+            return value
+        if (inner := self.decrypt_block(value[len(WRAPPED_MARK) :], key)) is None:
+            raise Corruption("encrypted record", "its tag", "another")
+        return inner
 
     def encrypt_all(self, mutations: Iterable[Mutation]) -> list[Mutation]:
         """Return mutations as they are stored: `encrypt` is applied to the values of `ENCRYPTED_KINDS`."""
@@ -223,6 +247,8 @@ class DiskCipher:
             # A query calls this for each item, so a known key costs no further call.
             if (aes := self._node_keys.get(value[:_NODE_HEAD])) is not None:
                 return aes.decrypt(value[_NODE_HEAD:_NODE_BODY], view[_NODE_BODY:], key)
+            if _is_wrapped(key, value):
+                view = value = self._unwrapped(key, value)
             if (aes := self._readers.get(value[:_TABLE_HEAD])) is None:
                 if not value.startswith(TABLE_MARK) or key[0] not in RECORD_KINDS:
                     return _plain(key, value, allows_plain)
@@ -250,6 +276,7 @@ class DiskCipher:
         Node keys differ from disk to disk, so a value under one is decrypted. A value under a table key stays
         encrypted, so that even a locked table can be repaired and moved.
         """
+        value = self._unwrapped(key, value)
         try:
             record = self.decrypt(key, value, allows_plain)
         except LockedRecord:
@@ -264,12 +291,26 @@ class DiskCipher:
     def convert(self, key: bytes, value: bytes) -> bytes | None:
         """Return a value under the key that it would get now; None if it is already. Raises as `decrypt`."""
         converted = self.encrypt(key, self.decrypt(key, value, self.allows_plain))
-        named = _TABLE_NAME if value.startswith(TABLE_MARK) else _NODE_HEAD
-        return None if converted[:named] == value[:named] else converted
+        return None if self._keys_of(key, converted) == self._keys_of(key, value) else converted
+
+    def convert_locked(self, key: bytes, value: bytes) -> bytes | None:
+        """Do `convert` for a value that has raised `LockedRecord`. Only its wrapping can change."""
+        converted = self._wrapped(key, self._unwrapped(key, value))
+        return None if self._keys_of(key, converted) == self._keys_of(key, value) else converted
+
+    def _keys_of(self, key: bytes, value: bytes) -> bytes:
+        """Return the bytes that name the keys under which a value lies."""
+        outer = value[: len(WRAPPED_MARK) + _NODE_HEAD] if _is_wrapped(key, value) else b""
+        inner = self._unwrapped(key, value)
+        return outer + inner[: _TABLE_NAME if inner.startswith(TABLE_MARK) else _NODE_HEAD]
 
 
 PLAIN: Final = DiskCipher()
 """The cipher of a node that never gets a key."""
+
+
+def _is_wrapped(key: bytes, value: bytes) -> bool:
+    return value.startswith(WRAPPED_MARK) and key.startswith(DATA)
 
 
 def _may_be_encrypted(key: bytes, value: bytes) -> bool:

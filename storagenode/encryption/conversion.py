@@ -22,6 +22,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
+from dataclasses import dataclass, field
 from typing import Final
 
 from datamodel.errors import Corruption
@@ -33,6 +34,7 @@ from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import (
     Cursor,
     Mutation,
+    Permit,
     Range,
     data_range,
     feed_range,
@@ -49,6 +51,16 @@ SHORT_STEP_BYTES: Final = 128 << 10
 """The same limits while jobs give way to clients."""
 
 _EVERYTHING: Final = tuple((bytes([kind]), bytes([kind + 1])) for kind in ENCRYPTED_KINDS)
+
+
+@dataclass(slots=True)
+class _Step:
+    """The values that a step has to write, the key at which to go on (empty at the end), and the bytes read."""
+
+    values: list[Mutation] = field(default_factory=list)
+    behind: bytes = b""
+    size: int = 0
+    has_met_lock: bool = False
 
 
 class Conversion:
@@ -78,7 +90,6 @@ class Conversion:
         self.wake = asyncio.Event()
         self._keys, self._engine = keys, engine
         self._groups_of, self._renew_files = groups_of, renew_files
-        self._has_met_lock = False
 
     async def run(self) -> None:
         """Convert a table or the whole disk whenever its newest key has changed, until cancelled."""
@@ -91,7 +102,7 @@ class Conversion:
             if keys.file.converted != (generation := keys.file.generation):
                 self.progress = "rewrites its log"
                 await self._renew_files()
-                await self._convert(_EVERYTHING, "its data")
+                await self._convert(_EVERYTHING, "its data", self._show)
                 assert generation <= keys.file.generation, (
                     "a disk never returns to an older node key"
                 )
@@ -108,15 +119,26 @@ class Conversion:
         if table_id not in self._keys.readable_tables():
             return
         public, groups = self._keys.file.tables[table_id].keys[-1].public, self._groups_of(table_id)
-        items = data_range(table_range(table_id)[0], table_range(table_id + 1)[0])
-        self._has_met_lock = False
+        items, is_whole = _items_of(table_id), True
         if groups or self._engine.approximate_size_bytes(*items):
-            await self._convert([items, *map(feed_range, groups)], f"table {table_id}")
-        if not self._has_met_lock:
+            ranges = [items, *map(feed_range, groups)]
+            is_whole = await self._convert(ranges, f"table {table_id}", self._show)
+        if is_whole:
             await self._keys.note_table_converted(table_id, public)
 
-    async def _convert(self, ranges: Sequence[Range], what: str) -> None:
-        """Rewrite the records in these ranges, and purge their old values. `what` names them in `progress`."""
+    async def _show(self, progress: str) -> None:
+        self.progress = progress
+
+    async def wrap_table_values(self, permit: Permit) -> None:
+        """Have all items under table keys wrapped (`cipher.py`), also those of locked tables."""
+        for table_id in list(self._keys.file.tables):
+            await self._convert([_items_of(table_id)], f"table {table_id}", permit)
+
+    async def _convert(self, ranges: Sequence[Range], what: str, permit: Permit) -> bool:
+        """Rewrite the records in these ranges, which `what` names, and purge their old values.
+
+        Returns False if it has met a locked record.
+        """
         engine = self._engine
         # Wait for any bulk write under way, since it may have been encrypted with the previous key.
         async with engine.budget.bulk_turn:
@@ -124,19 +146,22 @@ class Conversion:
             await engine.drain()
             await asyncio.to_thread(engine.make_durable)
         total, done = sum(engine.approximate_size_bytes(*each) for each in ranges), 0
+        is_whole = True
         for start, end in ranges:
             at = start
             while at < end:
-                self.progress = f"encrypts {what}: {min(100 * done // (total + 1), 99)} %"
-                at, size = await self._step(at, end)
-                done += size
-        self.progress = f"removes old copies of {what}"
+                await permit(f"encrypts {what}: {min(100 * done // (total + 1), 99)} %")
+                step = await self._step(at, end)
+                at, done = step.behind or end, done + step.size
+                is_whole &= not step.has_met_lock
+        await permit(f"removes old copies of {what}")
         for each in ranges:
             await engine.purge(*each)
         await asyncio.to_thread(engine.make_durable)
+        return is_whole
 
-    async def _step(self, start: bytes, end: bytes) -> tuple[bytes, int]:
-        """Convert the first records of a range. Returns where to go on, and the bytes that were read."""
+    async def _step(self, start: bytes, end: bytes) -> _Step:
+        """Convert the first records of a range."""
         engine, jobs = self._engine, self._engine.budget.jobs
         # While `bulk_turn` is held, no range is being deleted or installed from a snapshot.
         async with jobs.step(), engine.budget.bulk_turn:
@@ -146,33 +171,32 @@ class Conversion:
             # Replicas go on writing while the thread reads. What they write has the new key already, and must not
             # be replaced by the older value that was read.
             with engine.watching() as written:
-                converted, behind, size = await asyncio.to_thread(
+                step = await asyncio.to_thread(
                     self._read, engine.stored.walk(start, end), records_max, bytes_max
                 )
-            await engine.stored.write_bulk([each for each in converted if each[0] not in written])
-        assert not behind or behind > start, "every step advances, so a conversion ends"
-        return behind or end, size
+            await engine.stored.write_bulk([each for each in step.values if each[0] not in written])
+        assert not step.behind or step.behind > start, "every step advances, so a conversion ends"
+        return step
 
-    def _read(
-        self, cursor: Cursor[bytes | None], records_max: int, bytes_max: int
-    ) -> tuple[list[Mutation], bytes, int]:
-        """Read and re-encrypt one step's records, in a thread.
-
-        Returns:
-            The values to write, the key at which to go on (empty at the end), and the bytes that were read.
-        """
-        converted: list[Mutation] = []
-        size = 0
+    def _read(self, cursor: Cursor[bytes | None], records_max: int, bytes_max: int) -> _Step:
+        """Read and re-encrypt one step's records, in a thread."""
+        step, cipher = _Step(), self._engine.cipher
         with closing(cursor):
             for count, (key, value) in enumerate(cursor, 1):
                 try:
-                    if value and (new := self._engine.cipher.convert(key, value)):
-                        converted.append((key, new))
+                    new = value and cipher.convert(key, value)
                 except LockedRecord:
-                    self._has_met_lock = True
+                    step.has_met_lock, new = True, value and cipher.convert_locked(key, value)
                 except Corruption:
-                    pass  # its next reader, or a scrub, has the replica repaired
-                size += len(key) + len(value or b"")
-                if value is None or count >= records_max or size >= bytes_max:
-                    return converted, key + b"\0", size
-        return converted, b"", size
+                    new = None  # its next reader, or a scrub, has the replica repaired
+                if new:
+                    step.values.append((key, new))
+                step.size += len(key) + len(value or b"")
+                if value is None or count >= records_max or step.size >= bytes_max:
+                    step.behind = key + b"\0"
+                    break
+        return step
+
+
+def _items_of(table_id: int) -> Range:
+    return data_range(table_range(table_id)[0], table_range(table_id + 1)[0])

@@ -1,6 +1,6 @@
 """The engine as replicas see it: values are encrypted on their way in, and decrypted on their way out.
 
-Reads also raise what `DiskCipher.decrypt` raises. Keys stay as they are, since queries need their order.
+Reads also raise what `DiskCipher.decrypt` raises. The stored engine hides the keys (`engines.hidden`).
 """
 
 from collections.abc import Coroutine, Iterable, Iterator, Sequence
@@ -14,6 +14,7 @@ from storagenode.engines.engine import (
     Engine,
     Maintenance,
     Mutation,
+    Permit,
     Snapshot,
     Taken,
     View,
@@ -178,6 +179,10 @@ class EncryptingEngine(_DecryptingView):
     async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """See `Engine`."""
         await self.stored.purge(start, end, keys=keys)
+
+    async def hide_keys(self, permit: Permit | None) -> None:
+        """See `Engine`."""
+        await self.stored.hide_keys(permit)
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """See `Engine`."""

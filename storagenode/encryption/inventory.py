@@ -4,8 +4,8 @@ Each kind of engine key and each entry of a data directory has a line here, and 
 Whatever can hold an item's attributes, or confirm a guess of one, must be encrypted. The cipher and the conversion
 follow `KEY_KINDS`.
 
-The engine's keys are never encrypted. They have a keyed digest in place of each partition key, but sort keys as
-they are (`datamodel.items.key_encoding`). LevelDB's `LOG` and manifest, and the indexes of blob files, repeat them.
+The engine hides those of its keys that quote an item's (`engines.hidden`), which `Stored.quotes_key` declares.
+LevelDB's `LOG` and manifest repeat only hidden keys, and the indexes of blob files are encrypted.
 """
 
 from enum import Enum
@@ -20,28 +20,37 @@ class Protection(Enum):
     RECORD = "under its table's key, or else the node key; a plain one is damage once the disk is converted"
     NODE_KEY = "under the node key"
     MASTER_KEY = "its secrets are under the master key, or under a KMS key"
-    BY_KIND = "keys are plain, and each value is as `KEY_KINDS` says"
-    PLAIN = "plain, because it shows no more of an item than the engine's keys do"
+    BY_ENGINE = "under the node key, by the engine itself"
+    BY_KIND = "each key and value is as `KEY_KINDS` says"
+    PLAIN = "plain, because it shows nothing of an item or its key"
 
 
 class Stored(NamedTuple):
-    """One kind of stored data: how it is protected, and what it holds."""
+    """One kind of stored data: how it is protected, what it holds, and whether its engine key quotes an item's."""
 
     protection: Protection
     holds: str
+    quotes_key: bool = False
 
 
 KEY_KINDS: Final = {
-    engine.DATA: Stored(Protection.RECORD, "an item, an index entry or a row of the catalog"),
-    engine.EXPIRY: Stored(Protection.PLAIN, "no value"),
+    engine.HIDDEN: Stored(
+        Protection.BY_ENGINE, "hidden keys with their values, and the directories that order them"
+    ),
+    engine.DATA: Stored(
+        Protection.RECORD, "an item, an index entry or a row of the catalog", quotes_key=True
+    ),
+    engine.EXPIRY: Stored(Protection.PLAIN, "no value", quotes_key=True),
     engine.FEED: Stored(Protection.RECORD, "the images of a changed item"),
     engine.APPLIED: Stored(Protection.PLAIN, "an index and a term of a log"),
-    engine.TOMBSTONES: Stored(Protection.PLAIN, "the time of a deletion"),
+    engine.TOMBSTONES: Stored(Protection.PLAIN, "the time of a deletion", quotes_key=True),
     engine.INSTALLING: Stored(Protection.PLAIN, "the guard of a copy's note"),
     engine.COPYING: Stored(Protection.NODE_KEY, "a copy's position, and at its end a checkpoint"),
     # The digest has no secret, so it would confirm a guess of the request, and of the keys in it.
-    engine.TOKENS: Stored(Protection.NODE_KEY, "the digest of a transaction's request"),
-    engine.BLOB_FILES: Stored(Protection.PLAIN, "a blob file's size and range of keys"),
+    engine.TOKENS: Stored(
+        Protection.NODE_KEY, "the digest of a transaction's request", quotes_key=True
+    ),
+    engine.BLOB_FILES: Stored(Protection.BY_ENGINE, "a blob file's size and range of keys"),
     # The partitions of a converted table's old stream have plain keys as bounds, also after their erasure.
     engine.REMOVING: Stored(Protection.NODE_KEY, "a range of keys"),
     engine.SPARE: Stored(Protection.NODE_KEY, "a range of keys"),

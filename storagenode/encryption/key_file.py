@@ -38,6 +38,7 @@ class KeyFile:
         generation: That of the newest node key; 0 if there is none.
         converted: The generation of the last finished conversion; 0 while the disk may hold plain data.
         tables: By table id.
+        hidden: The generation under which the engine has hidden all its keys; 0 while a file may show one.
     """
 
     version: int = VERSION
@@ -46,6 +47,7 @@ class KeyFile:
     generation: int = 0
     converted: int = 0
     tables: dict[int, HeldTable] = field(default_factory=dict)
+    hidden: int = 0
 
 
 def encode_key_file(file: KeyFile) -> bytes:

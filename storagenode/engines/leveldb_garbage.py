@@ -28,8 +28,14 @@ REST_FACTOR: Final = 10
 _ALL: Final = (b"", b"\xff")
 
 
-async def collect_garbage(store: Store, deletions: Callable[[], int]) -> None:
-    """Compact what `wasteful_ranges` finds, after the start and after many deletions, until cancelled."""
+async def collect_garbage(
+    store: Store, deletions: Callable[[], int], erasing: asyncio.Lock
+) -> None:
+    """Compact what `wasteful_ranges` finds, after the start and after many deletions, until cancelled.
+
+    LevelDB logs the bounds of a compaction. So `erasing` is held from their choice on, or a key that has just been
+    erased from that log could return.
+    """
     now = asyncio.get_running_loop().time
     sampled, polled, polls = -DELETIONS_MIN, 0, 0
     while True:
@@ -38,12 +44,14 @@ async def collect_garbage(store: Store, deletions: Callable[[], int]) -> None:
         is_quiet, polled, polls = count - polled < QUIET_DELETIONS, count, polls + 1
         if count - sampled < DELETIONS_MIN or not (is_quiet or polls >= BUSY_POLLS):
             continue
-        sampled, polls, began = count, 0, now()
-        ranges = await asyncio.to_thread(wasteful_ranges, store)
-        rest_s = REST_FACTOR * (now() - began)
-        for start, end in ranges:
-            # Probe: a range of LevelDB is compacted for its garbage.
-            await store.compact(start, end)
+        sampled, polls = count, 0
+        async with erasing:
+            began = now()
+            ranges = await asyncio.to_thread(wasteful_ranges, store)
+            rest_s = REST_FACTOR * (now() - began)
+            for start, end in ranges:
+                # Probe: a range of LevelDB is compacted for its garbage.
+                await store.compact(start, end)
         await asyncio.sleep(rest_s)
 
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from catalog.cluster_version import NEWEST
 from proto.wire.messages import Catalog, Hello
 from proto.wire.places import ReplicaAddress
 from raft.group import Environment, NodeId, Timer
@@ -58,7 +59,8 @@ class Wait:
 class Belong:
     """The decision to belong to a cluster with these catalog replicas; `replica_id` is ours, if we hold one.
 
-    `master_key_ids` are those that the other nodes have named for their disks.
+    `master_key_ids` are those that the other nodes have named for their disks. `cluster_version` is the highest
+    that one of them has adopted. A new cluster has the newest.
     """
 
     cluster_id: str
@@ -68,6 +70,7 @@ class Belong:
     position: int = 0
     is_encrypted: bool = False
     master_key_ids: frozenset[str] = frozenset()
+    cluster_version: int = 0
 
 
 Decision: TypeAlias = Wait | Belong
@@ -102,6 +105,7 @@ def decide(
             position=newest.position,
             is_encrypted=any(catalog.is_encrypted for catalog in known),
             master_key_ids=_master_key_ids(known),
+            cluster_version=max(catalog.cluster_version for catalog in known),
         )
     if any(report.catalog is not None and report.catalog.cluster_id for report in reports):
         return Wait("a cluster exists, but nobody has said yet where its catalog is")
@@ -136,6 +140,7 @@ def decide(
         created=True,
         is_encrypted=bool(key_ids),
         master_key_ids=key_ids,
+        cluster_version=NEWEST,
     )
 
 

@@ -287,7 +287,11 @@ class Requests:
         starts = self._peers.starts_of(link.peer.node_id)
         given_up, is_encrypted = sorted(self._peers.given_up), bool(self._node.cipher.node_head)
         answer = replace(
-            answer, starts_of_asker=starts, given_up=given_up, batch=self._peers.own_batch()
+            answer,
+            starts_of_asker=starts,
+            given_up=given_up,
+            batch=self._peers.own_batch(),
+            cluster_version=self._peers.gate.version,
         )
         link.send(replace(answer, is_encrypted=is_encrypted, master_key_id=self._master_key_id()))
 

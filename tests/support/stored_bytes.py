@@ -6,17 +6,35 @@ records included, by code that shares nothing with the product (its doc/table_fo
 """
 
 import gzip
+import os
 import re
 import struct
+import sys
 from base64 import b32encode, b64decode, b64encode, urlsafe_b64encode
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import blake2b, md5, sha1, sha256
 from itertools import chain
 from pathlib import Path
 
+import msgspec
+
 from datamodel.compression import zstd
 from datamodel.items.numbers import encode_number
+from runtime.access.secret_cipher import MasterKey
+from storagenode.encryption.disk_keys import DiskKeys
+from storagenode.engines.blobs.directory import file_name
+from storagenode.engines.stop_keys import STOP_VALUE
+from tests.support.hidden_keys import (
+    HEAD_SIZES,
+    LAYOUT,
+    PAGES,
+    RECORDS,
+    blob_indexes,
+    decrypted,
+    true_key,
+    unsealed,
+)
 
 _TABLE_MAGIC = struct.pack("<Q", 0xDB4775248B80FB57)
 _LOG_BLOCK = 32 << 10
@@ -95,6 +113,58 @@ def found(folder: Path, wanted: Mapping[bytes, str] | Iterable[bytes]) -> dict[s
     return places
 
 
+def found_with_key(folder: Path, wanted: Iterable[bytes]) -> dict[str, set[bytes]]:
+    """Return the engines below a folder in which whoever has its `master.key` finds one of these traces."""
+    places, traces = {}, set(wanted)
+    for engine, node_keys in encrypted_engines(folder):
+        data = b"\n".join(key + value for key, _, value in opened_records(engine, node_keys))
+        for file in engine.glob("blobs/*.blob"):
+            with suppress(FileNotFoundError):
+                data += b"".join(blob_indexes(int(file.stem), file.read_bytes(), node_keys))
+        if hits := {each for each in traces if each in data}:
+            places[str(engine.relative_to(folder))] = hits
+    return places
+
+
+def encrypted_engines(folder: Path) -> Iterator[tuple[Path, Sequence[bytes]]]:
+    """Yield the folder of each engine, and the node keys that the `master.key` files below a folder unwrap."""
+    lines = (line for each in folder.rglob("master.key") for line in each.read_text().split())
+    masters = list(map(MasterKey.from_text, lines))
+    for file in folder.rglob("storage-*/keys"):
+        keys = DiskKeys(file.read_bytes(), sys.exit, lambda: masters, os.urandom)
+        yield file.with_name("engine"), keys.cipher.node_keys
+
+
+def opened_records(
+    engine: Path, node_keys: Sequence[bytes]
+) -> Iterator[tuple[bytes, bytes, bytes]]:
+    """Yield the true key, the stored value and the decrypted value of every record, dead or alive.
+
+    Deletions come with empty values. A value in a blob file is read from there, if that still exists.
+    """
+    stored = list(stored_records(engine))
+    sizes = {key: value for key, value in stored if key.startswith(HEAD_SIZES) and value}
+    for place, held in stored:
+        key, value = place, held
+        if place.startswith(RECORDS):
+            # A purge writes the deletion of a range's first key, which is no record's.
+            with suppress(KeyError):
+                key = true_key(place, sizes, node_keys) or place
+        if len(held) == 18 and held.startswith(b"\xc1B"):
+            number, offset, length = struct.unpack_from(">III", held, 2)
+            with suppress(FileNotFoundError):
+                value = (engine / "blobs" / file_name(number)).read_bytes()[offset:][:length]
+        if not value or value == STOP_VALUE:
+            yield key, b"", b""
+        elif place.startswith(PAGES):
+            yield key, value, unsealed(node_keys[int.from_bytes(place[2:4])], value, place)
+        elif place == LAYOUT:
+            _, new, *_, bound = msgspec.msgpack.decode(value)
+            yield key, value, unsealed(node_keys[new], bound, place)
+        else:
+            yield key, value, decrypted(value, key, node_keys)
+
+
 def readings(name: str, data: bytes) -> Iterator[bytes]:
     """Yield a file's content as it is, and whatever can be decoded from it without a key."""
     yield data
@@ -112,20 +182,18 @@ def readings(name: str, data: bytes) -> Iterator[bytes]:
 
 
 def stored_records(engine: Path) -> Iterator[tuple[bytes, bytes]]:
-    """Yield every key and value that was put into the tables and logs of a stopped engine, dead or alive."""
+    """Yield every key and value in the tables and logs of a stopped engine. A deletion's value is empty."""
     for file in engine.glob("*.ldb"):
         for key, value in _table_records(file.read_bytes()):
-            if key[-8] == 1:
-                yield key[:-8], value
+            yield key[:-8], value
     for file in engine.glob("*.log"):
         for batch in _log_records(file.read_bytes()):
             at = 12
             while at < len(batch):
                 is_put = batch[at]
                 key, at = _string(batch, at + 1)
-                if is_put:
-                    value, at = _string(batch, at)
-                    yield key, value
+                value, at = _string(batch, at) if is_put else (b"", at)
+                yield key, value
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:

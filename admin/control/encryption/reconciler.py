@@ -73,7 +73,8 @@ The keys of the cluster
 -----------------------
 The same order names the master key and the generation of the node keys. So `quorate encryption on`, and the
 rotation of either, take steps 3 and 4 for whole disks and the whole backup store. `EncryptionRow` records their
-progress.
+progress. A disk then hides the keys of its engine under the new node key (`storagenode.encryption.key_hiding`).
+The order lets one zone at a time do that.
 """
 
 import asyncio
@@ -174,6 +175,7 @@ class EncryptionReconciler(Reconciler):
         self._order_ids: dict[str, bytes] = {}
         # Whether the nodes may hold table keys. If so, they need one more order after the last such table has gone.
         self._had_tables = False
+        self._hiding_zone = ""
         context.catalog.subscribe(self._handle_changes)
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
@@ -235,6 +237,7 @@ class EncryptionReconciler(Reconciler):
             if each.keys[-1].public in order.secrets
         }
         self._had_tables = bool(self.checks.states)
+        self._pass_turn(reports)
         await self._restore_lost_key_rows(reports)
 
         # Step 4: convert the backup store where the nodes are done, and record what has ended.
@@ -285,9 +288,9 @@ class EncryptionReconciler(Reconciler):
     def _order(self) -> KeyOrder:
         """Return the keys that every node shall use. All nodes get the same order, whichever replicas they have."""
         row, keyring = encryption_row(self._view), self._secret_cipher.keyring
-        order = (
-            KeyOrder(row.generation, keyring.master_key_id) if row.is_on and keyring else KeyOrder()
-        )
+        order = KeyOrder()
+        if row.is_on and keyring:
+            order = KeyOrder(row.generation, keyring.master_key_id, hiding_zone=self._hiding_zone)
         for table in self._checked_tables():
             if (keys := self._row_of(table)) is not None:
                 order.tables[table.table_id] = TableOrder(
@@ -323,6 +326,16 @@ class EncryptionReconciler(Reconciler):
 
         await asyncio.gather(*map(send, disks_of(self._view)))
         return reports
+
+    def _pass_turn(self, reports: dict[str, KeyReport]) -> None:
+        """Choose the zone that may hide its old keys. A node that is down or short of space holds up no other."""
+        zones = {
+            node.az
+            for node in disks_of(self._view)
+            if node.node_id in reports and reports[node.node_id].wants_turn
+        }
+        if self._hiding_zone not in zones:
+            self._hiding_zone = min(zones, default="")
 
     def _do_all_nodes_comply(self, reports: dict[str, KeyReport]) -> bool:
         """Whether every node that has a replica now writes only with the keys of the order.

@@ -264,7 +264,7 @@ def check_encryption(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
         yield Finding("", "disks and backups are not encrypted", advice)
     elif not facts.is_encryption_complete:
         advice = "Wait for the work that `quorate encryption` lists."
-        yield Finding("", "some items still lie in plain text", advice)
+        yield Finding("", "some items or their keys still lie in plain text", advice)
     if facts.is_encrypted and facts.plain_keys:
         text = (
             f"the partition keys of {counted(len(facts.plain_keys), 'table')} are readable on disk"

@@ -2,16 +2,21 @@
 
 import os
 
+import pytest
+
 from tests.cluster.harness import running_cluster
 from tests.cluster.operators import quorate
 from tests.conformance.tables import create_request
 from tests.support.erasing import erase_arguments
 from tests.support.keyed_tables import settled
-from tests.support.stored_bytes import found
+from tests.support.stored_bytes import found, found_with_key
 
 
-def test_one_rewrite_takes_the_items_and_former_index_entries_of_earlier_erasures(tmp_path):
-    with running_cluster(tmp_path, "--encryption=off", "--storage-nodes=1") as cluster:
+@pytest.mark.parametrize(("encryption", "search"), [("off", found), ("on", found_with_key)])
+def test_one_rewrite_takes_the_items_and_former_index_entries_of_earlier_erasures(
+    tmp_path, encryption, search
+):
+    with running_cluster(tmp_path, f"--encryption={encryption}", "--storage-nodes=1") as cluster:
         client, request = cluster.client(), create_request("orders", "SS")
         request["AttributeDefinitions"].append({"AttributeName": "mail", "AttributeType": "S"})
         index = {
@@ -36,10 +41,10 @@ def test_one_rewrite_takes_the_items_and_former_index_entries_of_earlier_erasure
             return text
 
         assert "old files of storage nodes" in erase("ada")
-        assert found(tmp_path, marks["ada"])
+        assert search(tmp_path, marks["ada"])
         assert "old files of storage nodes" not in erase("bob", "--rewrite-now")
-        assert found(tmp_path, marks["ada"] + marks["bob"]) == {}
-        assert found(tmp_path, marks["kept"])
+        assert search(tmp_path, marks["ada"] + marks["bob"]) == {}
+        assert search(tmp_path, marks["kept"])
         for members in ({"ConsistentRead": True}, {"IndexName": "by-mail"}):
             items = client.scan(TableName="orders", **members)["Items"]
             assert [item["pk"]["S"] for item in items] == ["kept"] * 20

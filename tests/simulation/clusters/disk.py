@@ -35,6 +35,7 @@ from storagenode.engines.engine import (
 from storagenode.engines.write_budget import RECORD_BYTES, Backlog
 from tests.simulation.blobs.files import BlobFiles
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters.hiding import TrueKeys
 from tests.simulation.clusters.world import Process
 from tests.simulation.raft.disk import ZEROS, torn
 from tests.simulation.raft.held import damage
@@ -215,10 +216,16 @@ class Store:
                     self.durable[key] = value
         del self.batches[:count]
 
-    def crash(self, rng: random.Random) -> None:
-        """The machine is gone: synced batches are there, of the others none, some or all."""
+    def crash(self, rng: random.Random, *, keeps_prefix: bool = False) -> None:
+        """The machine is gone: synced batches are there, of the others none, some or all.
+
+        A hidden store counts on what LevelDB's recovery gives: it `keeps_prefix` of the batches.
+        """
         draw = rng.random()
-        if draw < 0.35:
+        if keeps_prefix:
+            synced = [number for number, batch in enumerate(self.batches, 1) if batch[1]]
+            kept = self.batches[: max([int(draw * (len(self.batches) + 1)), *synced])]
+        elif draw < 0.35:
             kept = [batch for batch in self.batches if batch[1]]
         elif draw < 0.7:
             last = rng.randrange(len(self.batches) + 1)
@@ -293,6 +300,7 @@ class SimEngine(MemoryEngine):
         on_sync: Callable[[], None],
         is_in_thread: Callable[[], bool],
         is_slow: Callable[[], bool],
+        true_keys: TrueKeys | None = None,
     ) -> None:
         super().__init__()
         self._machine = machine
@@ -303,9 +311,19 @@ class SimEngine(MemoryEngine):
         self._stop_keys: dict[bytes, _StopKeys] = {}  # by the first byte
         self.buffered: Callable[[], dict[bytes, bytes | None]] = dict  # by an engine on top of this
         self._is_failed = False  # once a write failed all do, as in LevelDB
-        super().write(list(self._store.durable.items()))
+        self.true_keys = true_keys
+        self._apply(list(self._store.durable.items()))
         for mutations, _ in self._store.batches:
-            super().write(mutations)
+            self._apply(mutations)
+
+    def _apply(self, batch: list[Mutation]) -> None:
+        super().write(batch)
+        if self.true_keys is not None:
+            self.true_keys.follow(batch)
+
+    def true_values(self) -> dict[bytes, bytes]:
+        """The stored values, by their true keys."""
+        return (self.true_keys or self)._values
 
     def get(self, key: bytes) -> bytes | None:
         _check_readable(key, self._store.unreadable)
@@ -331,7 +349,7 @@ class SimEngine(MemoryEngine):
 
     def raw(self, start: bytes, end: bytes) -> Iterable[tuple[bytes, bytes]]:
         """What the simulator sees there, whatever the disk returns."""
-        pairs = super().iterate(start, end)
+        pairs = (self.true_keys or super()).iterate(start, end)
         if (blobs := self._machine.blobs) is not None:
             state = {key: blobs.value(held) for key, held in pairs} | self.buffered()
             pairs = sorted((k, v) for k, v in state.items() if v is not None and start <= k < end)
@@ -344,7 +362,7 @@ class SimEngine(MemoryEngine):
         batch = list(mutations)
         self._store.batches.append((batch, sync))
         self._store.unreadable.difference_update(key for key, _ in batch)
-        super().write(batch)
+        self._apply(batch)
         for key, value in batch:
             if value is None:
                 stop_keys = self._stop_keys.setdefault(key[:1], {})
@@ -410,6 +428,8 @@ class Machine:
     SIZE_BYTES = 4 << 30
     free_bytes = SIZE_BYTES
     has_blobs = False
+    hides_keys = False
+    """Whether engines have the hidden store. Others hide nothing, like those in memory."""
     records: dict[bytes, bytes] | None = None
     """The record in each encrypted value, if machines encrypt."""
 
@@ -493,7 +513,7 @@ class Machine:
     def crash(self, rng: random.Random) -> None:
         """The machine is gone, its process (told before) with it."""
         crash_log(rng, self.log)
-        self.store.crash(rng)
+        self.store.crash(rng, keeps_prefix=self.hides_keys)
         if self.blobs is not None:
             self.blobs.crash(rng)
 
@@ -554,7 +574,9 @@ class Machine:
             and durable[key] != self.flipped.get(key)  # twice could make it whole again
             and (engine is None or engine._values.get(key) == durable[key])
         ]
-        if not keys or self.has_blobs:  # a value that moves would escape `is_damaged`
+        if (
+            not keys or self.has_blobs or self.hides_keys
+        ):  # a value that moves would escape `is_damaged`
             return ""
         key = rng.choice(keys)
         value = bytearray(durable[key])
@@ -579,7 +601,7 @@ class Machine:
         assert engine is not None
         # (Not one that time to live may delete before it is found: what is counted would be wrong from then on.)
         keys = [key for key, _ in engine.raw(*data_range(start, end)) if b"mortal" not in key]
-        if not keys or self.has_blobs:
+        if not keys or self.has_blobs or self.hides_keys:
             return ""
         key, other = rng.choice(keys), rng.choice(keys)
         value: bytes | None = engine._values[other]
@@ -601,7 +623,7 @@ class Machine:
         keys = sorted(
             key for key in self.store.durable.keys() & held.keys() if not key.startswith(unread)
         )
-        if not keys:
+        if not keys or self.hides_keys:  # nor is a directory read while it is cached
             return ""
         first = rng.randrange(len(keys))
         block = keys[first : first + rng.choice((1, 1, 4))]

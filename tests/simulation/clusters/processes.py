@@ -29,7 +29,8 @@ from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
-from storagenode.engines.engine import Engine, EngineFailure
+from storagenode.engines.engine import Engine, EngineFailure, NodeCipher, Store
+from storagenode.engines.hidden.conversion import ConvertingStore
 from storagenode.joining import rollbacks
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.joining.twins import EXIT_IS_COPY, CopiedDisk
@@ -40,6 +41,7 @@ from tests.simulation.blobs.cold_reads import SimReadThreads, has_cold_reads
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.disk import LogFiles, Machine, SimEngine, read_error
 from tests.simulation.clusters.fake_http import FakeHttpClient
+from tests.simulation.clusters.hiding import Level, TrueKeys
 from tests.simulation.clusters.late_copies import LateCopies
 from tests.simulation.clusters.network import Network, SimChannel, SimGrpcServer
 from tests.simulation.clusters.world import Exited, Process, World
@@ -239,18 +241,27 @@ class StorageProcess(Process):
 
         host._turn = noted  # type: ignore[method-assign]
 
-    def _open_engine(self) -> Engine:
+    def _open_engine(self, cipher: NodeCipher) -> Engine:
         self.machine.engine = SimEngine(
             self.machine,
             self.at_sync,
             lambda: self.is_in_thread,
             lambda: self.world.now < self.slow_until,
+            TrueKeys(lambda: cipher.node_keys) if self.machine.hides_keys else None,
         )
+        store: Store = self.machine.engine
+        if self.machine.hides_keys:
+            store = ConvertingStore(Level(store), cipher, count().__next__, cache_bytes=4_000)
         if (blobs := self.machine.blobs) is None:
-            return self.machine.engine
+            return store
         self.world.stats["blob files at a start"] += len(blobs.files)
         engine = BlobEngine(
-            self.machine.engine, blobs, count().__next__, large_bytes=300, queued_bytes_max=4_000
+            store,
+            blobs,
+            count().__next__,
+            large_bytes=300,
+            queued_bytes_max=4_000,
+            cipher=cipher,
         )
         self.machine.engine.buffered = lambda: engine._buffer.values if engine._buffer else {}
         return engine

@@ -15,7 +15,7 @@ MUTATIONS = {
     "a conversion leaves the feeds": rewritten(Conversion, "run", "_EVERYTHING", "_EVERYTHING[:1]"),
     "a table is not converted": rewritten(Conversion, "_convert_table", "items, *map", "*map"),
     "old blob files stay": rewritten(
-        BlobEngine, "purge", "old & self._directory.sizes().keys()", "None"
+        BlobEngine, "_replace_files", "numbers & self._directory.sizes().keys()", "None"
     ),
     "old segments stay": rewritten(Encryption, "_renew_files", "await self._renew_log()", "pass"),
     "the open segment stays": rewritten(NodeLog, "retire_segments", "self._segment_fresh", "1"),

@@ -1,7 +1,9 @@
 """The run of `clusters.workload` with all its faults and checks, and an operator who works on the keys meanwhile.
 
-Half of the clusters begin plain, and half have blob files. A disk that calls itself encrypted is searched for plain
-text all along. In the end the disks must be encrypted as the operator has asked, whatever they and the admin say,
+Half of the clusters begin plain, and half have blob files. Half of the latter have the hidden store too. A disk
+that calls itself encrypted is searched for plain text all along, and for keys if it says that they are hidden.
+
+In the end the disks must be encrypted as the operator has asked, whatever they and the admin say,
 and none may need a master key from before the last rotation that was acknowledged. Likewise, no node key from
 before the last rotation of those keys may open a record.
 """
@@ -15,6 +17,7 @@ from uuid import UUID
 
 from admin.control.access import rotation
 from admin.control.encryption import key_checks, reconciler
+from catalog.cluster_version import SETTING
 from catalog.kms.rows import KmsKey
 from catalog.tables import encryption
 from datamodel.errors import ServiceUnavailableError
@@ -23,11 +26,13 @@ from proto.admin_pb2 import ChangeEncryptionRequest
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import MasterKey
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, unchanged, update
-from storagenode.encryption import conversion
-from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
+from storagenode.encryption import conversion, key_hiding
+from storagenode.encryption.cipher import TABLE_MARK, WRAPPED_MARK, DiskCipher
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.key_file import decode_key_file
 from storagenode.engines.engine import DATA
+from storagenode.engines.hidden import batches, drafts
+from storagenode.engines.hidden import conversion as hidden_conversion
 from tests.simulation.blobs.files import SMALL as SMALL_BLOBS
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.disk import Machine
@@ -37,6 +42,7 @@ from tests.simulation.history.tables import KMS_KEY
 from tests.simulation.history.writes import latest
 from tests.simulation.parts import spawn
 from tests.simulation.patching import nothing
+from tests.support.hidden_keys import PAGES, RECORDS
 
 PLAIN = b'"pk":{"S":'
 KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
@@ -49,6 +55,18 @@ SMALL = (
     # To the clients and their checks, a request that is refused for its key is one that was not executed.
     (encryption, "ValidationError", ServiceUnavailableError),
 )
+HIDING = (
+    (Machine, "hides_keys", True),
+    (hidden_conversion, "STEP_RECORDS", 12),
+    (hidden_conversion, "FREED_BYTES", 4_000),
+    (batches, "FULL", 4),
+    (batches, "FILL", 3),
+    (batches, "THIN", 2),
+    (batches, "INSPECTED_EVERY", 3),
+    (batches, "LITTERED", 20),
+    (drafts, "PAGE_ENTRIES_MAX", 4),
+    (key_hiding, "TURN_S", 3.0),
+)
 
 
 class _Aborting:
@@ -59,22 +77,32 @@ class _Aborting:
 def readable_records():
     """Return the patches with which the checks of replicas read encrypted records."""
     records, encrypt, encrypt_all = {}, DiskCipher.encrypt, DiskCipher.encrypt_all
+    convert_locked = DiskCipher.convert_locked
+
+    def remember(cipher, key, value, record):
+        # A copy carries a value without its wrapping.
+        records[value] = records[cipher._unwrapped(key, value)] = records.get(record, record)
 
     def remembering(cipher, key, record):
-        value = encrypt(cipher, key, record)
-        records[value] = records.get(record, record)
+        remember(cipher, key, value := encrypt(cipher, key, record), record)
+        return value
+
+    def remembering_locked(cipher, key, old):
+        if (value := convert_locked(cipher, key, old)) is not None:
+            records[value] = records[old]
         return value
 
     def remembering_all(cipher, mutations):
         stored = encrypt_all(cipher, mutations := list(mutations))
-        for (_, record), (_, value) in zip(mutations, stored, strict=True):
+        for (key, record), (_, value) in zip(mutations, stored, strict=True):
             if value != record:
-                records[value] = records.get(record, record)
+                remember(cipher, key, value, record)
         return stored
 
     return (
         (DiskCipher, "encrypt", remembering),
         (DiskCipher, "encrypt_all", remembering_all),
+        (DiskCipher, "convert_locked", remembering_locked),
         (Machine, "records", records),
     )
 
@@ -85,7 +113,7 @@ class EncryptedRun(Run):
     @classmethod
     def bounds_of(cls, seed):
         blobs = (*SMALL_BLOBS, (Machine, "has_blobs", True)) if seed // 2 % 2 else ()
-        return *SMALL, *blobs, *readable_records()
+        return *SMALL, *blobs, *(HIDING if seed % 8 >= 6 else ()), *readable_records()
 
     def __init__(self, world, directory, error_log):
         super().__init__(world, directory, error_log)
@@ -217,14 +245,24 @@ class EncryptedRun(Run):
         for place, contents in places.items():
             if PLAIN in b"".join(contents):
                 self.world.violate("plain-text", (node.name, place))
+        if machine.hides_keys and machine.keys and decode_key_file(machine.keys).hidden:
+            self.world.stats["disks searched for keys"] += 1
+            # The catalog has plain keys, and this row in every cluster.
+            stored = (*machine.store.durable, *places["engine"], *places["blob files"])
+            if SETTING.encode() in b"".join(stored):
+                self.world.violate("readable-key", node.name)
 
     def _opens_with_old_key(self, node):
         """Return whether a copy of a node's key file from before a rotation still opens one of its records."""
         machine = node.machine
+        hidden = (key for key in machine.engine._values if key.startswith((RECORDS, PAGES)))
+        generations = {int.from_bytes(key[2:4]) for key in hidden}
         for file in sorted(file for name, file in self._rotated_files if name == node.name):
             self.world.stats["old key files tried"] += 1
             cipher = DiskKeys(file, nothing, self.masters.copy, os.urandom).cipher
-            for key, stored in machine.engine._values.items():
+            if any(each < len(cipher.node_keys) for each in generations):
+                return True
+            for key, stored in machine.engine.true_values().items():
                 value = machine.blobs.value(stored) if machine.blobs else stored
                 # A record's head only claims which key it is under, so each old key is tried.
                 blocks = (head + value[len(head) :] for head in cipher._node_keys if value)
@@ -266,10 +304,12 @@ class EncryptedRun(Run):
                 return f"{node.name} needs an old master key"
             if node.replicas and self._opens_with_old_key(node):
                 return f"{node.name} has a record under a node key from before a rotation"
-            for key, stored in machine.engine._values.items() if has_key and node.replicas else ():
+            for key, stored in (
+                machine.engine.true_values().items() if has_key and node.replicas else ()
+            ):
                 value = machine.blobs.value(stored) if machine.blobs else stored
                 is_ours = key.startswith(DATA) and table_id_of(key[1:]) == table.table_id
-                if is_ours and value and not value.startswith(TABLE_MARK):
+                if is_ours and value and not value.startswith((TABLE_MARK, WRAPPED_MARK)):
                     return f"{node.name} has an item that is not under its table's key"
         return ""
 

@@ -36,7 +36,7 @@ def node_in(path: Path, ends: list[int]) -> tuple[StorageNode, DataDirectory]:
     )  # fmt: skip
     disk = Disk(
         directory=directory,
-        open_engine=lambda: LevelEngine(directory.engine),
+        open_engine=lambda _: LevelEngine(directory.engine),
         open_log=lambda size: FileLogStorage(directory.log, loop.call_soon_threadsafe, size),
         exit=end,
         replace=end,

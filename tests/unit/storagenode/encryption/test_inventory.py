@@ -16,6 +16,7 @@ from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.encryption.inventory import FILES, KEY_KINDS, Protection
 from storagenode.engines import engine
+from storagenode.engines.hidden.heads import Heads
 from storagenode.engines.opening import BLOBS
 from tests.support.memory_engine import MemoryEngine
 
@@ -25,6 +26,11 @@ VALUE = b"MARKED-VALUE"
 def test_every_kind_of_key_is_declared():
     kinds = {each for each in vars(engine).values() if isinstance(each, bytes)}
     assert kinds == KEY_KINDS.keys()
+
+
+def test_the_kinds_that_quote_a_key_are_those_that_the_engine_hides():
+    declared = sorted(kind for kind, stored in KEY_KINDS.items() if stored.quotes_key)
+    assert b"".join(declared) == Heads([]).kinds
 
 
 def names_in(module):
@@ -56,7 +62,9 @@ def test_a_kind_of_key_is_stored_as_it_declares(kind):
     protection = KEY_KINDS[kind].protection
     encrypting.write([(key, VALUE)])
     assert encrypting.get(key) == VALUE
-    assert (VALUE in encrypting.stored.get(key)) == (protection is Protection.PLAIN)
+    assert (VALUE in encrypting.stored.get(key)) == (
+        protection in (Protection.PLAIN, Protection.BY_ENGINE)
+    )
 
     encrypting.stored.write([(key, VALUE)])
     if protection is Protection.RECORD:
