@@ -44,14 +44,13 @@ from raft.replica import INBOX_MAX, Replica
 from raft.timers import ReplicaTimers
 from raft.timing import STALL_S, RaftTiming
 from raft.wire import Ack, Append, BadBatch, Entry, Message, decode_batch, encode_batch
+from runtime.time_slice import TimeSlice
 
 log = logging.getLogger(__name__)
 
 TIMER_BUCKET_S = 0.05
 # Maximum bytes of entries sent to one peer in one turn, exceeded by at most one message. The rest follows later.
 BULK_BYTES_PER_TURN = 8 << 20
-# Time of one turn after which further leaders make their proposals in a later one, so that heartbeats stay on time.
-PROPOSING_S = 0.01
 # Once a sync has lasted this long, an append whose ack waits for it is also answered at once, with just a lease.
 SLOW_SYNC_S = 0.02
 
@@ -62,7 +61,7 @@ class Turns:
     Attributes:
         held: The entries that have left memory, and that some replica still needs.
         is_paced: Whether followers in this group may get entries in batches (`pacing.py`). Asked when it starts.
-        is_urgent: Whether this group proposes even in a turn whose `PROPOSING_S` others have used up.
+        is_urgent: Whether this group proposes even in a turn whose time slice others have used up.
         on_other_generation: Called when a node sends a message for a group generation that no replica here is in.
         on_reported: Called in a turn that has applied entries, between their outcomes and the sink's flush.
     """
@@ -119,6 +118,7 @@ class Turns:
         self._is_turn_scheduled = False
         self._is_in_turn = False
         self._blocked_writers: dict[Replica, None] = {}
+        self._proposing = TimeSlice(environment.now)
         self._outgoing: dict[NodeId, list[Message]] = {}
         self._bulk_bytes: dict[NodeId, int] = {}
         self._awake_at = NEVER  # when a timer last showed that the process runs
@@ -407,10 +407,11 @@ class Turns:
     def _call_writers(self) -> None:
         """Let the waiting leaders propose. Those for which there is no time left are first in a later turn."""
         blocked, self._blocked_writers = self._blocked_writers, {}
-        until = self.now() + PROPOSING_S if len(blocked) > 1 else inf
+        if len(blocked) > 1:
+            self._proposing.renew(self._write_began)
         left: dict[Replica, None] = {}
         for place, replica in enumerate(blocked):
-            if place and self.now() >= until and not self.is_urgent(replica.group_id):
+            if place and self._proposing.is_over() and not self.is_urgent(replica.group_id):
                 left[replica] = None
                 continue
             # (Asking puts it back among the blocked ones if it still does not accept.)

@@ -1,7 +1,7 @@
 """The steps that Query and Scan share: open the table, plan, read the page, reply."""
 
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -17,6 +17,10 @@ from router.paging.query_plans import CheckedQuery
 from router.paging.scan_plans import CheckedScan
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import open_table
+from runtime.time_slice import own_turn
+
+LARGE_PAGE_BYTES: Final = 256 << 10
+"""A larger page is sent in a turn of its own: to receive it, and to send it, each take about a time slice."""
 
 _Checked = TypeVar("_Checked", CheckedQuery, CheckedScan)
 
@@ -59,7 +63,11 @@ def serve_page(
             request, plan, page.entry
         ):
             key = last_evaluated_key(table, key)
-        call.succeed(_body(request, plan, page, key))
+        body = _body(request, plan, page, key)
+        if len(body) > LARGE_PAGE_BYTES:
+            own_turn(call.services.now).add_done_callback(call.guard(lambda _: call.succeed(body)))
+        else:
+            call.succeed(body)
 
     open_table(call, request.TableName, read)
 

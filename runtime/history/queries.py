@@ -18,6 +18,7 @@ from catalog.quotas.rows import CLUSTER
 from runtime.cluster.quotas import quotas_in
 from runtime.history.history import History
 from runtime.history.metrics import hour_of
+from runtime.time_slice import TimeSlice
 from services.cloudwatch.errors import ValidationError
 from services.cloudwatch.metric_data import FUTURE_S_MAX, PAST_S_MAX
 from services.metrics.series import DAY_S, HOUR_S, Series
@@ -31,7 +32,6 @@ READ_POINTS_MIN: Final = 20
 """Minimum number of points that one read is charged."""
 RULE_MINUTE_POINTS: Final = 20
 """Points charged for one router's minute of a Contributor Insights rule, which has up to a hundred keys."""
-POINTS_PER_STEP: Final = 1000
 WINDOW_S: Final = DAY_S
 """A series is read in parts of this length, each of which is merged in one step."""
 LISTED_S: Final = 14 * DAY_S
@@ -55,7 +55,8 @@ class Reader:
         """Create it; `now_s` is in Unix seconds."""
         self._history = history
         self.now_s = now_s
-        self._read = self._computed = self._since_pause = 0
+        self._read = self._computed = 0
+        self._slice = TimeSlice(asyncio.get_running_loop().time)
         self._listed: dict[str | None, list[Series]] = {}
         # Requests often ask for several statistics of a series, one after the other.
         self._last: tuple[object, dict[str, dict[int, Summary]]] = (None, {})
@@ -110,7 +111,7 @@ class Reader:
             if time_s in found:
                 each.append(found[time_s])
             found[time_s] = merged(each, with_buckets=with_buckets)
-            await self._take_turns(len(each) * (10 if with_buckets and len(each) > 1 else 1))
+            await self._slice.give_way()
 
     def _count_read(self, points: int) -> None:
         self._read += points
@@ -139,7 +140,7 @@ class Reader:
             async with aclosing(found):
                 async for first_s, period in found:
                     self._count_read(RULE_MINUTE_POINTS * period.records)
-                    await self._take_turns(RULE_MINUTE_POINTS * period.records)
+                    await self._slice.give_way()
                     if (value := period.metric(metric)) is not None:
                         points[first_s] = float(value)
         return points
@@ -159,14 +160,7 @@ class Reader:
 
     async def spend(self, points: int) -> None:
         """Charge `points` against the request's limit, and yield to the event loop if that is due."""
-        points = max(points, 1)
-        self._computed += points
+        self._computed += max(points, 1)
         if self._computed > COMPUTED_POINTS_MAX:
             raise TooMuchData("compute", COMPUTED_POINTS_MAX)
-        await self._take_turns(points)
-
-    async def _take_turns(self, points: int) -> None:
-        self._since_pause += points
-        if self._since_pause >= POINTS_PER_STEP:
-            self._since_pause = 0
-            await asyncio.sleep(0)
+        await self._slice.give_way()

@@ -14,15 +14,13 @@ from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, CollectorRegistry
 from runtime.process.exposition import exposition
 from runtime.process.web_pages import is_private_host
 from runtime.settings.addresses import is_loopback
+from runtime.time_slice import TimeSlice
 
 log = logging.getLogger(__name__)
 
 REQUEST_BYTES_MAX = 16 << 10
 REQUEST_TIMEOUT_S = 5.0
 CONNECTIONS_MAX = 64
-TURN_S = 0.001
-"""How long metrics are rendered before yielding to the event loop."""
-
 PIECE_BYTES = 128 << 10
 """Bytes of an answer that are handed to its connection in one turn of the loop."""
 
@@ -40,7 +38,7 @@ async def serve_metrics(
 ) -> asyncio.Server:
     """Serve `/metrics`, `/healthz` (200 while the loop turns) and `/readyz` (200 or 503) over HTTP/1.1.
 
-    Metrics are written in turns of `TURN_S`, one answer at a time, however much there is to write. One answer per
+    Metrics are written in time slices, one answer at a time, however much there is to write. One answer per
     connection. At most `CONNECTIONS_MAX` connections, each `REQUEST_TIMEOUT_S` and
     `REQUEST_BYTES_MAX` of request at most; beyond that a connection is closed. Whatever arrives, nothing but
     that connection is affected.
@@ -135,17 +133,15 @@ async def _respond(
 
 async def _metrics(registry: CollectorRegistry, cluster_id: str) -> list[bytes]:
     """The text in pieces of about `PIECE_BYTES`: to join megabytes at once would be a long turn."""
-    now = asyncio.get_running_loop().time
+    time_slice = TimeSlice(asyncio.get_running_loop().time)
     pieces, piece = [], bytearray()
-    turn_ends = now() + TURN_S
     for line in exposition(registry, cluster_id):
         piece += line.encode()
         if len(piece) >= PIECE_BYTES:
             pieces.append(bytes(piece))
             piece.clear()
-        if now() >= turn_ends:
-            await asyncio.sleep(0)
-            turn_ends = now() + TURN_S
+        if time_slice.is_over():
+            await time_slice.next_slice()
     return [*pieces, bytes(piece)]
 
 

@@ -63,6 +63,7 @@ class DiskCipher:
 
     Attributes:
         is_used: Whether the disk may hold anything encrypted.
+        changes: How often its keys have been replaced.
         allows_plain: Whether the disk may hold plain records. Otherwise such a record is forged or from an old
             file.
         node_head: Prefix of every value encrypted with the newest node key; empty if there is no node key.
@@ -70,6 +71,7 @@ class DiskCipher:
 
     def __init__(self) -> None:
         self.is_used = False
+        self.changes = 0
         self.allows_plain = True
         self.node_head = b""
         self._nonces: Iterator[int] = iter(())
@@ -121,6 +123,7 @@ class DiskCipher:
             writers[table_id] = writer
         self._writers = writers
         self.is_used = True
+        self.changes += 1
 
     # --- blocks: batches of the log, and chunks of staging files ---
 

@@ -3,10 +3,12 @@
 Reads also raise what `DiskCipher.decrypt` raises. Keys stay as they are, since queries need their order.
 """
 
+import asyncio
 from collections.abc import Coroutine, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
-from typing import Any
+from typing import Any, Final
 
+from runtime.time_slice import TimeSlice
 from storagenode.encryption.cipher import Decrypt, DiskCipher
 from storagenode.engines.engine import (
     BlobFigures,
@@ -20,6 +22,9 @@ from storagenode.engines.engine import (
 )
 from storagenode.engines.snapshot_bounds import ExpiringSnapshot, SnapshotBounds
 from storagenode.engines.write_budget import Backlog
+
+TIMED_MUTATIONS: Final = 32
+"""While a bulk write is encrypted, the clock is read after every so many mutations."""
 
 
 class _DecryptingCursor:
@@ -123,10 +128,20 @@ class EncryptingEngine(_DecryptingView):
         self.stored.write_behind(self._encrypted(mutations) if self.cipher.is_used else mutations)
 
     async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
-        """See `Engine`."""
-        await self.stored.write_bulk(
-            self._encrypted(mutations) if self.cipher.is_used else mutations
-        )
+        """See `Engine`. The mutations are encrypted in time slices, and then written together."""
+        cipher = self.cipher
+        if not cipher.is_used:
+            await self.stored.write_bulk(mutations)
+            return
+        encrypted: list[Mutation] = []
+        changes, time_slice = cipher.changes, TimeSlice(asyncio.get_running_loop().time)
+        for at in range(0, len(mutations), TIMED_MUTATIONS):
+            encrypted += cipher.encrypt_all(mutations[at : at + TIMED_MUTATIONS])
+            await time_slice.give_way()
+        if cipher.changes != changes:
+            # A conversion may have passed these keys meanwhile, and would leave them under a retired key.
+            encrypted = cipher.encrypt_all(mutations)
+        await self.stored.write_bulk(self._noted(encrypted))
 
     async def write_durably(self, mutations: Sequence[Mutation]) -> None:
         """See `Engine`."""
@@ -135,7 +150,9 @@ class EncryptingEngine(_DecryptingView):
         )
 
     def _encrypted(self, mutations: Iterable[Mutation]) -> list[Mutation]:
-        encrypted = self.cipher.encrypt_all(mutations)
+        return self._noted(self.cipher.encrypt_all(mutations))
+
+    def _noted(self, encrypted: list[Mutation]) -> list[Mutation]:
         if self._written is not None:
             self._written.update([key for key, _ in encrypted])
         return encrypted

@@ -4,11 +4,13 @@ LevelDB verifies a block when it reads it, but does not reread what it holds in 
 index and filter). Damage to those would show only at the next start, when other disks may be damaged too.
 """
 
+import time
 from collections.abc import Iterable
 from pathlib import Path
 
 from zlib_ng.zlib_ng import crc32
 
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import EngineDamage, EngineFailure
 
 PIECE_BYTES = 1 << 20
@@ -41,6 +43,7 @@ class TableChecksums:
         self._known = {n: crc for n, crc in self._known.items() if n in present}
         left = self._bytes_per_look
         begun: set[int] = set()
+        time_slice = TimeSlice(time.thread_time)
         while left > 0 and in_use:
             if self._number not in present or not self._offset:
                 self._number = next((n for n in in_use if n > self._number), in_use[0])
@@ -48,15 +51,16 @@ class TableChecksums:
                 if self._number in begun:
                     return  # all of them, in one call
                 begun.add(self._number)
-            left -= self._read_on(left)
+            left -= self._read_on(left, time_slice)
 
-    def _read_on(self, limit: int) -> int:
+    def _read_on(self, limit: int, time_slice: TimeSlice) -> int:
         path = self._directory / f"{self._number:06d}.ldb"
         read = 0
         try:
             with path.open("rb", buffering=0) as file:
                 file.seek(self._offset)
                 while read < limit:
+                    time_slice.give_way_in_thread()
                     data = file.read(PIECE_BYTES)
                     if not data:
                         self._end()

@@ -9,18 +9,14 @@ outside the cluster reads through a shard, so this is the one place where the im
 """
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from itertools import islice
 from typing import Protocol
 
 from proto.wire.feed_messages import FeedPage, FeedRecord, ReadFeed, StreamShard
 from proto.wire.link import Link
-from proto.wire.messages import Refused, Unavailable
-from proto.wire.overload import DISK_BUSY
+from proto.wire.messages import Refused
 from raft.group import Environment, Timer
-from storagenode.engines.cold_reads.readers import Reader
-from storagenode.engines.cold_reads.waits import DiskBusy
-from storagenode.engines.engine import Cursor, View, WouldBlock, feed_key
+from storagenode.engines.engine import Cursor, View, feed_key
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import as_streamed, decode_feed_record
 
@@ -30,8 +26,6 @@ PAGE_BYTES_MAX = 1 << 20
 WAIT_MS_MAX = 60_000
 WAITERS_MAX = 1_000
 NO_SHARD = "Requested resource not found"
-
-_ALL = 1 << 62
 
 
 class _Waiter:
@@ -45,10 +39,11 @@ class _Waiter:
         self.timer: Timer | None = None
 
 
-class _FeedScan:
+class FeedScan:
     """An unfinished page of the records after `last`, up to `position`."""
 
     is_paused = False
+    items_per_step = PAGE_RECORDS_MAX
 
     def __init__(
         self,
@@ -60,7 +55,7 @@ class _FeedScan:
         key_names: Sequence[str],
     ) -> None:
         self.request = request
-        self.cursor = cursor
+        self._cursor = cursor
         self._last = last
         self._left = max(position - last, 0)
         self._shard = shard
@@ -75,7 +70,7 @@ class _FeedScan:
         # A step past the last record would scan the deleted keys that the next feed has trimmed.
         count = min(items_max, self._left)
         left_after = self._left - count
-        for _, data in islice(self.cursor, count):
+        for _, data in islice(self._cursor, count):
             if records and self._size + len(data) > PAGE_BYTES_MAX:
                 return True
             record = decode_feed_record(data)
@@ -89,6 +84,10 @@ class _FeedScan:
             if len(records) >= limit or self._size >= PAGE_BYTES_MAX:
                 return True
         return not self._left or self._left > left_after
+
+    def close(self) -> None:
+        """Close the page's cursor."""
+        self._cursor.close()
 
     def page(self) -> FeedPage:
         """The answer, once finished."""
@@ -125,7 +124,7 @@ class FeedReaders:
         self,
         group: int,
         view: View,
-        reader: Reader,
+        run: Callable[[Link, FeedScan], None],
         environment: Environment,
         feed: Feed,
         on_failure: Callable[[Link, ReadFeed, Exception], None],
@@ -135,14 +134,14 @@ class FeedReaders:
         Args:
             group: The partition whose feed is read.
             view: The engine.
-            reader: Builds a page in a thread if its records are cold.
+            run: Builds a page in steps, closes it, and answers its request.
             environment: Timers for waiting readers.
             feed: Where the feed begins and ends.
             on_failure: Answers a request that has failed.
         """
         self._group = group
         self._view = view
-        self._reader = reader
+        self._run = run
         self._on_failure = on_failure
         self._environment = environment
         self._feed = feed
@@ -217,26 +216,9 @@ class FeedReaders:
             feed_key(self._group, last + 1), feed_key(self._group, position + 1)
         )
         rules = self._feed.feed.rules
-        scan = _FeedScan(request, cursor, last, position, shard, rules.key_names if rules else ())
-        try:
-            # A reader at the end of the feed needs nothing from the disk.
-            is_finished = last >= position or self._reader.advance(scan, _ALL)
-        except WouldBlock:
-            try:
-                self._reader.advance_later(scan, _ALL, partial(self._finish, link, scan))
-            except DiskBusy as error:
-                self._finish(link, scan, error)
-        except Exception:
-            cursor.close()
-            raise
-        else:
-            self._finish(link, scan, is_finished)
-
-    def _finish(self, link: Link, scan: _FeedScan, result: bool | Exception) -> None:
-        scan.cursor.close()
-        if isinstance(result, DiskBusy):
-            link.send(Unavailable(scan.request.id, DISK_BUSY))
-        elif isinstance(result, Exception):
-            self._on_failure(link, scan.request, result)
-        else:
+        scan = FeedScan(request, cursor, last, position, shard, rules.key_names if rules else ())
+        if last < position:
+            self._run(link, scan)
+        else:  # a reader at the end of the feed needs nothing from the disk
+            scan.close()
             link.send(scan.page())

@@ -1,7 +1,8 @@
 """The next entry of a shared group, while its leader gathers it. A new object for each term of leading.
 
 Partitions propose *shares*. All that come before the host's next turn leave in one entry, in their order.
-Partitions that were refused wait in a queue and are called in turn, so none starves beside a busy one.
+Partitions that were refused wait in a queue and are called in turn, so none starves beside a busy one. They
+share one time slice: every replica applies an entry in one turn of its loop.
 """
 
 from collections import deque
@@ -22,16 +23,6 @@ Share: TypeAlias = tuple[int, int, bytes]
 
 ENTRY_BYTES_EASY: Final = 1 << 20
 """Once an entry has gathered this many bytes, further partitions wait for the next one."""
-CALLS_MAX: Final = 256
-"""Maximum waiting partitions that are called for one entry."""
-EVALUATION_S: Final = 0.01
-"""Time after which no further partition is called for an entry. Each may have hundreds of writes, and every replica
-applies an entry in one turn of its loop, for which heartbeats and the catalog wait.
-"""
-EVALUATION_S_MAX: Final = 0.05
-"""Partitions that were left over get half as long as they have waited for the next entry, up to this. A slow disk
-or a CPU limit allows few entries a second, and short ones would leave the node idle.
-"""
 CHANGES_MAX: Final = 64
 """Maximum arrivals in one entry, and maximum departures."""
 RESERVE_BYTES: Final = 8 << 10
@@ -63,7 +54,7 @@ class Shares:
         self._arrivals: dict[int, Arrival] = {}
         self._departures: deque[tuple[int, bool]] = deque()
         self._is_due = False
-        self._cut_at: float | None = None  # when the last entry ran out of time, if it did
+        self._asked_at = self._now()
 
     def accepts(self, on_writable: Callable[[], None]) -> bool:
         """Whether a share is taken now. If not, `on_writable` is called when one is."""
@@ -100,7 +91,7 @@ class Shares:
 
     def ask_turn(self) -> None:
         """Ask Raft to call `on_writable`."""
-        self._is_due = True
+        self._is_due, self._asked_at = True, self._now()
         self._raft.ask_writable()
 
     def on_writable(self) -> None:
@@ -108,19 +99,15 @@ class Shares:
         self._is_due = True
         waiting = self._waiting
         may_call = not self.is_held
-        now = self._now()
-        until = now + EVALUATION_S
-        if self._cut_at is not None:
-            until = max(until, now + min((now - self._cut_at) / 2, EVALUATION_S_MAX))
-            self._cut_at = None
-        for _ in range(min(len(waiting), CALLS_MAX) if may_call else 0):
+        time_slice = self.leading.time_slice
+        time_slice.renew(self._asked_at)
+        for _ in range(len(waiting) if may_call else 0):
             if self._bytes >= ENTRY_BYTES_EASY:
                 break
             call = next(iter(waiting))
             del waiting[call]
             call()
-            if waiting and (now := self._now()) >= until:
-                self._cut_at = now
+            if waiting and time_slice.is_over():
                 break
         self._propose()
         self._is_due = False

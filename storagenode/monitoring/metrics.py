@@ -31,8 +31,6 @@ from storagenode.snapshots.snapshot_sending import SnapshotSender
 
 LATENCY_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 1.0)
 _PREFIX = "quorate_storagenode_"
-SLICE_REPLICAS = 100
-"""Maximum replicas that are summed into a node-wide figure before other work gets a turn."""
 _COUNTED: dict[str, tuple[str, Callable[[Replica], int]]] = {
     "reads_beyond_partition_limit": (
         "Reads that came when their partition had as much to do as it may.",
@@ -189,8 +187,8 @@ class NodeCollector(Collector):
 
         def samples() -> Iterator[Sample | None]:
             value = sample.value
-            for at in range(0, len(replicas), SLICE_REPLICAS):
-                value = combine([value, *map(read, replicas[at : at + SLICE_REPLICAS])])
+            for replica in replicas:
+                value = combine((value, read(replica)))
                 yield None
             yield sample._replace(value=value)
 

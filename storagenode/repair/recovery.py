@@ -19,6 +19,7 @@ from datamodel.items.stored_items import LockedRecord, check_record, pack_record
 from proto.wire.feed_messages import NO_FENCE, Fence
 from raft.group import Group, GroupId, Host, Member, NodeId
 from runtime.process.waiting import until
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import (
     DATA,
     REMOVING,
@@ -41,8 +42,6 @@ from storagenode.transactions.transaction_state import Transactions, after_loss
 
 log = logging.getLogger(__name__)
 
-SLICE_RECORDS: Final = 500
-"""Records that are counted in one turn of the event loop. The node's other partitions serve between the turns."""
 CUT_OFF: Final = 1 << 60
 """Added to a group's number, this names the removal of a range that its replica gives up. It is above any real
 group's number, so the record is not mistaken for the removal of a whole replica."""
@@ -236,9 +235,9 @@ class Recovery:
         The engine is ahead of the state if the replica was still to fetch the entries that led there.
         """
         tally = Tally(state.start, has_parts=bool(state.index_sizes))
-        is_estimated = state.is_estimated
+        is_estimated, time_slice = state.is_estimated, TimeSlice(asyncio.get_running_loop().time)
         with closing(self._engine.sizes(*data_range(state.start, end))) as lengths:
-            for count, (key, length) in enumerate(lengths, 1):
+            for key, length in lengths:
                 if length is not None:
                     try:
                         size = _size_of(self._engine.get(key) or b"")
@@ -246,8 +245,7 @@ class Recovery:
                         # The item cannot be decrypted now. The leader counts again when it can.
                         size, is_estimated = length, True
                     tally.count(key[len(DATA) :], 1, size)
-                if length is None or count % SLICE_RECORDS == 0:
-                    await asyncio.sleep(0)
+                await time_slice.give_way()
         with closing(self._engine.sizes(*feed_range(group))) as feed_records:
             oldest = next((feed_position(key) for key, length in feed_records if length), None)
         trimmed = state.feed_position if oldest is None else min(oldest - 1, state.feed_position)

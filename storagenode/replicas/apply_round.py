@@ -5,11 +5,12 @@ from typing import Final, Protocol
 
 from catalog.rows import CATALOG_GROUP
 from proto.wire.link import Link
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import Engine, EngineFailure, Mutation
 from storagenode.engines.write_budget import RECORD_BYTES
 
 TURN_BYTES: Final = 256 << 10
-"""Payload bytes after which a follower leaves the rest of its backlog to the next turn of the loop."""
+"""Payload bytes that a follower gathers at most for one batch of the engine, which is written in one piece."""
 OVERDRAFT_BYTES: Final = 2 << 20
 """What leaders may write beyond the engine's budget, which leaves room for it. They propose little meanwhile
 (`write_turns`), and clients wait for these entries. The catalog writes little and holds the leases, so it goes on
@@ -44,8 +45,10 @@ class ApplyRound:
         "_applying",
         "_engine",
         "_gatherers",
+        "_now",
         "_on_failure",
         "_overdraft",
+        "_slice",
         "_turn_ends_at",
         "answered",
         "applied_bytes",
@@ -57,7 +60,9 @@ class ApplyRound:
         "watchers",
     )
 
-    def __init__(self, engine: Engine, on_failure: Callable[[EngineFailure], None]) -> None:
+    def __init__(
+        self, engine: Engine, on_failure: Callable[[EngineFailure], None], now: Callable[[], float]
+    ) -> None:
         """Create; `on_failure` must end the process: what the engine holds is not known after a failure."""
         self._engine = engine
         self._on_failure = on_failure
@@ -70,6 +75,8 @@ class ApplyRound:
         self.go_on_soon: Callable[[], object] = lambda: None
         self.on_written: Callable[[list[Mutation]], None] | None = None
         self.watchers: list[Callable[[list[Mutation]], None]] = []
+        self._now = now
+        self._slice: TimeSlice | None = None  # of the followers, until the flush
         self._applying: int | None = None
         self._turn_ends_at = self._overdraft = 0
 
@@ -78,13 +85,21 @@ class ApplyRound:
         self._gatherers.append(gatherer)
 
     def may_apply(self, group: int, is_leader: bool) -> bool:
-        """Whether a group's next entry can be applied without blocking the event loop, or keeping it for long."""
+        """Whether a group's next entry can be applied without blocking the event loop, or keeping it for long.
+
+        Followers share one time slice, and each applies at least one entry. A leader applies all that is
+        committed, since its lease depends on that.
+        """
         if not self._engine.budget.is_open:
             return is_leader and (self._overdraft < OVERDRAFT_BYTES or group == CATALOG_GROUP)
         self._overdraft = 0
+        if is_leader:
+            return True
+        if self._slice is None:
+            self._slice = TimeSlice(self._now)
         if group != self._applying:
             self._applying, self._turn_ends_at = group, self.applied_bytes + TURN_BYTES
-        elif self.applied_bytes >= self._turn_ends_at and not is_leader:
+        elif self.applied_bytes >= self._turn_ends_at or self._slice.is_over():
             self._applying = None
             self.go_on_soon()
             return False
@@ -98,10 +113,10 @@ class ApplyRound:
 
     def flush(self) -> None:
         """Write what was gathered. Cheap when there is nothing."""
+        self._applying = self._slice = None
         gatherers = self._gatherers
         if not gatherers:
             return
-        self._applying = None
         mutations, self.mutations, self._gatherers = self.mutations, [], []
         for gatherer in gatherers:
             mutations.append(gatherer.applied_mark())

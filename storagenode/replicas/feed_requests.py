@@ -4,17 +4,22 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
+from catalog.rows import CATALOG_GROUP
 from proto.wire.feed_messages import DescribeFeed, FeedDescription, Hold, ReadFeed
 from proto.wire.link import Link
-from proto.wire.messages import Refused
+from proto.wire.messages import Refused, Unavailable
+from proto.wire.overload import DISK_BUSY
 from raft.group import GroupId
 from storagenode.engines.cold_reads.readers import Reader
+from storagenode.engines.cold_reads.waits import DiskBusy
 from storagenode.feed.holds import Holds, with_hold
-from storagenode.feed.readers import Feed, FeedReaders
+from storagenode.feed.readers import Feed, FeedReaders, FeedScan
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.failures import Failing
 from storagenode.replicas.leading.feed import FeedMaker
 from storagenode.replicas.log_entries import PastSplit
+from storagenode.replicas.reads.scans import CATALOG
+from storagenode.replicas.shedding import Deadline, Shed
 from storagenode.replicas.status import ReplicaStatus
 
 
@@ -22,6 +27,7 @@ class FeedKeeper(Feed, Failing, Protocol):
     """The applied state of a feed; implemented by the replica."""
 
     group_id: GroupId
+    table_id: int
     past_splits: list[PastSplit]
 
     @property
@@ -49,9 +55,11 @@ class FeedRequests:
         self._round = context.round
         self._failures = context.failures
         self._owner = owner
-        reader = Reader(context.engine, context.disk_waits)
+        self._now = context.environment.now
+        self._scans = context.scans
+        self._reader = Reader(context.engine, context.disk_waits)
         self._readers = FeedReaders(
-            owner.group_id, context.engine, reader, context.environment, owner, self._failed
+            owner.group_id, context.engine, self._run, context.environment, owner, self._failed
         )
 
     def read(self, link: Link, request: ReadFeed) -> None:
@@ -83,8 +91,26 @@ class FeedRequests:
         self._round.flush()  # normally empty
         self._readers.read(link, request)
 
+    def _run(self, link: Link, scan: FeedScan) -> None:
+        """Have a page built among the node's other pages."""
+
+        def ended(error: Exception | None) -> None:
+            if error is None:
+                scan.close()
+                link.send(scan.page())
+            else:
+                self._failed(link, scan.request, error)
+
+        table_id = CATALOG if self._owner.group_id == CATALOG_GROUP else self._owner.table_id
+        self._scans.run(scan, self._reader, ended, table_id, Deadline(link, 0, self._now()))
+
     def _failed(self, link: Link, request: ReadFeed, error: Exception) -> None:
-        link.send(self._failures.answer(self._owner, request, error))
+        if isinstance(error, Shed):
+            link.send(Unavailable(request.id, error.reason))
+        elif isinstance(error, DiskBusy):
+            link.send(Unavailable(request.id, DISK_BUSY))
+        else:
+            link.send(self._failures.answer(self._owner, request, error))
 
     def _describe(self, link: Link, request: DescribeFeed) -> None:
         self._round.flush()

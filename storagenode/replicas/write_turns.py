@@ -12,10 +12,8 @@ from storagenode.engines.write_budget import WriteBudget
 
 COMPANY_S: Final = 2.0
 """How long entries stay short after another table has written."""
-SHORT_ENTRY_DIVISOR: Final = 4
-"""A short entry has this fraction of the usual limits: two or three milliseconds of evaluation."""
 SHORT_ENTRY_BYTES: Final = 64 << 10
-"""A short entry also ends at this size, since every replica copies its bytes several times."""
+"""A short entry ends at this size, since every replica copies its bytes several times."""
 STALLED_BYTES_MAX: Final = 64 << 10
 """What each table may propose while the engine's write budget is used up."""
 POLL_S: Final = 0.005
@@ -47,14 +45,14 @@ class WriteTurns:
             self._history, self._looked_up_at = self.find_history(), now
         return table_id == self._history
 
-    def divisor(self, table_id: int, now: float) -> int:
-        """Record that a table writes, and return by how much the limits of its entry are divided."""
+    def has_company(self, table_id: int, now: float) -> bool:
+        """Record that a table writes, and return whether its entry must be short."""
         if table_id != self._last_table:
             if self.is_history(table_id, now):
-                return SHORT_ENTRY_DIVISOR
+                return True
             self._last_table, self._company_until = table_id, self._last_at + COMPANY_S
         self._last_at = now
-        return SHORT_ENTRY_DIVISOR if now < self._company_until else 1
+        return now < self._company_until
 
     def stalled_bytes_left(self, table_id: int, budget: WriteBudget) -> int:
         """Return what a table may still propose until the budget, which is used up, is renewed."""

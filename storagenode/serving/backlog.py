@@ -20,12 +20,13 @@ from proto.wire.messages import Get, GetEach, Message, Query, Unavailable, Write
 from proto.wire.overload import BACKLOG_FULL, DEADLINE_PASSED, QUEUE_OLD, ends_transaction
 from proto.wire.transaction_messages import GetTogether
 from raft.group import Environment
-from storagenode.attention.time_slice import TimeSlice
+from runtime.time_slice import SLICE_S
+from storagenode.attention.sliced_queue import SlicedQueue
 from storagenode.replicas.leading.pending_writes import queued_bytes
 from storagenode.replicas.shedding import BACKLOG_MIN, StandingQueue
 
-SLICE_S: Final = 0.008
-"""The most that clients' requests take of one turn, but for the last of them: several hundred gets."""
+SLICES: Final = 2
+"""The time slices that clients' requests get in one turn: they come first, and all other work gets one."""
 BYTES_MAX: Final = 64 << 20
 """About what the waiting requests may take of the memory. Beyond it, the largest queue loses its newest ones."""
 REQUEST_BYTES: Final = 1 << 10
@@ -67,7 +68,7 @@ class Backlog:
         self._handle = handle
         self._queues: OrderedDict[int, _Queue] = OrderedDict()  # by partition
         self._size_bytes = 0
-        self._slice = TimeSlice(environment, SLICE_S, self._queues, self._resume)
+        self._slice = SlicedQueue(environment, SLICES * SLICE_S, self._queues, self._resume)
 
     def take(self, link: Link, messages: list[Message]) -> None:
         """Handle the messages of a router's frame, now or in later turns."""

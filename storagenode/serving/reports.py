@@ -5,7 +5,6 @@ without a notification: rates fade, followers catch up, transactions age. A repl
 changed again as soon as it is reported, until it is found idle.
 """
 
-import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice, takewhile
@@ -15,12 +14,11 @@ from datamodel.items.key_encoding import hashed_part
 from proto import control_pb2
 from proto.wire.messages import Hello
 from raft.group import Configuration, GroupId, GroupStatus, Member, NodeId, ReplicaId
+from runtime.time_slice import TimeSlice
 from storagenode.node import Node
 from storagenode.replicas.load import hot_keys
 from storagenode.replicas.replica import Replica
 
-SLICE_REPLICAS: Final = 40
-"""Replicas reported in one turn of the loop: about two milliseconds."""
 RETOLD: Final = 2
 """How many of the longest unreported replicas each partial answer includes regardless. Thus even what changes
 without a notification (where a log begins, say) is known in the end.
@@ -73,7 +71,7 @@ class Reports:
         self, request: control_pb2.NodeStatusRequest
     ) -> control_pb2.NodeStatusResponse:
         """The replicas that are asked for. Other work goes on between slices of a long answer."""
-        own, replicas = self._own(), self._node.replicas
+        own, replicas, time_slice = self._own(), self._node.replicas, TimeSlice(self._node.now)
         self._take_changes(sorted(self._read_changes()))
         if any(self._place_now(node_id) != place for node_id, place in self._places.items()):
             self._places.clear()
@@ -92,11 +90,10 @@ class Reports:
         )
         answer.MergeFrom(self._disk_report())
         groups = sorted(set(map(GroupId, request.groups))) or self._choose(request, answer)
-        for count, group in enumerate(groups, 1):
-            if group in replicas:
-                answer.replicas.append(self._status(replicas[group], request.hot_keys))
-            if count % SLICE_REPLICAS == 0:
-                await asyncio.sleep(0)
+        for group in groups:
+            await time_slice.give_way()
+            if (replica := replicas.get(group)) is not None:
+                answer.replicas.append(self._status(replica, request.hot_keys))
         return answer
 
     def _choose(

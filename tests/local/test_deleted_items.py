@@ -56,9 +56,9 @@ async def expire(db):
 @pytest.mark.parametrize("is_forward", [True, False])
 @on_loop
 async def test_a_query_over_a_queue_lets_the_loop_turn(tmp_path, monkeypatch, is_forward):
-    monkeypatch.setattr("storagenode.replicas.reads.scans.SLICE_S", 0)
+    monkeypatch.setattr("storagenode.replicas.reads.scans.STEP_S", 0)
     # A slice grows with its wait, so on a busy machine one could take most of the steps.
-    monkeypatch.setattr("storagenode.replicas.reads.scans.SLICE_S_MAX", 0)
+    monkeypatch.setattr("storagenode.replicas.reads.scans.LONG_SLICE_S", 0)
     async with started("--data-dir", str(tmp_path)) as db:
         await db.call("CreateTable", **create_request("items", "SS"))
         await fill_and_thin_out(db, lambda name: {"pk": {"S": "q"}, "sk": {"S": name}})

@@ -336,7 +336,7 @@ class Host:
         self.environment = FakeEnvironment()
         self.engine = engine or MemoryEngine()
         self.failures = []
-        self.round = ApplyRound(self.engine, self.failures.append)
+        self.round = ApplyRound(self.engine, self.failures.append, self.environment.now)
         self.wall = 1_000_000_000
         self.wanted = []
         self.consumers = recording()

@@ -34,13 +34,14 @@ class WorkClock:
         return costly
 
     def run(self, coroutine):
-        """Run a coroutine on a new loop, whose turns are counted."""
+        """Run a coroutine on a new loop that has this clock, and whose turns are counted. No timer may wait."""
 
         def count():
             self.turn += 1
             asyncio.get_running_loop().call_soon(count)
 
         async def counted():
+            asyncio.get_running_loop().time = self.now
             count()
             return await coroutine
 

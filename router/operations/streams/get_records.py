@@ -16,6 +16,7 @@ from router.streams.stream_access import RECORDS_MAX, check_group, iterator_time
 from router.tables.lookup import known_table
 from runtime.streams.stream_ids import decode_iterator, encode_iterator
 from runtime.streams.stream_records import fitting_records
+from runtime.time_slice import TimeSlice
 
 
 async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
@@ -48,9 +49,12 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
             position = page.position + 1
             page = await read_from(position, services, call.deadline, limit)
         call.context.read_units += units_of(page)
-    records = fitting_records(
-        page.records, iterator.group, page.recoveries, stream, services.region
-    )
+        records, time_slice = [], TimeSlice(services.now)
+        for record in fitting_records(
+            page.records, iterator.group, page.recoveries, stream, services.region
+        ):
+            records.append(record)
+            await time_slice.give_way()
     size = sum(record["dynamodb"]["SizeBytes"] for record in records)
     count_records(entry, stream.label, len(records), size)
     fits = len(records) == len(page.records)

@@ -17,8 +17,9 @@ from runtime.inspection.bundle.settings import shown_settings
 from runtime.inspection.bundle.stacks import stack_lines
 from runtime.inspection.bundle.wording import Wording, as_json, loaded_literals
 from runtime.process.exposition import exposition
-from runtime.process.observability import PIECE_BYTES, TURN_S
+from runtime.process.observability import PIECE_BYTES
 from runtime.process.platform import Platform
+from runtime.time_slice import TimeSlice
 
 TOPIC: Final = "bundle"
 LOG, METRICS, SETTINGS, STACKS = "log.jsonl", "metrics.txt", "settings.json", "stacks.txt"
@@ -104,8 +105,7 @@ class PartMaker:
 
     async def _gather(self, name: str, pieces: Iterable[str], omissions: list[str]) -> list[str]:
         """Return the pieces of a file, as many as fit."""
-        now = self._platform.now
-        kept, length, turn_ends = [], 0, now() + TURN_S
+        kept, length, time_slice = [], 0, TimeSlice(self._platform.now)
         for piece in pieces:
             length += len(piece)
             if length > FILE_LENGTH_MAX:
@@ -113,9 +113,7 @@ class PartMaker:
                 break
             if piece:
                 kept.append(piece)
-            if now() >= turn_ends:
-                await asyncio.sleep(0)
-                turn_ends = now() + TURN_S
+            await time_slice.give_way()
         return kept
 
 

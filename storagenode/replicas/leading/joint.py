@@ -21,6 +21,7 @@ from proto.wire.messages import ActionResult, OutcomeUnknown, Reason, Refused, W
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY, QUEUE_FULL, QUEUE_OLD
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import Environment, Group, LogIndex, Outcome
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import WouldBlock
 from storagenode.replicas.evaluation import NO_FAILURE, Effect, Refusal
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
@@ -39,8 +40,6 @@ from storagenode.replicas.leading.writing import QUEUE_BYTES_MAX, QUEUE_REQUESTS
 from storagenode.replicas.shedding import BACKLOG_MIN, StandingQueue
 from storagenode.replicas.splits import outside
 
-ACTIONS_MAX: Final = 512
-"""Maximum actions of transactions that are evaluated in one go. The rest goes into the next entry."""
 EASY_PART: Final = 8
 """Further transactions wait for the next entry once 1/`EASY_PART` of `STEP_BYTES` is used."""
 LARGEST_PART: Final = 2
@@ -82,6 +81,7 @@ class SharedLeading:
 
     Attributes:
         leaderships: By partition.
+        time_slice: The time that they have, all together, to evaluate the next entry.
     """
 
     def __init__(
@@ -94,6 +94,7 @@ class SharedLeading:
             call_next: Calls a function once, in its turn, when the group takes shares.
         """
         self.leaderships: dict[int, Leadership] = {}
+        self.time_slice = TimeSlice(environment.now)
         self._now = environment.now
         self._call_next = call_next
         self._queue: deque[_Joint] = deque()
@@ -130,9 +131,9 @@ class SharedLeading:
         """Put queued transactions into one entry."""
         queue, entry = self._queue, _JointEntry()
         now = self._now()
-        waiting, cold = [], []
-        while queue and entry.has_room:
-            joint = queue.popleft()
+        waiting, cold, is_first = [], [], True
+        while queue and entry.has_room and (is_first or not self.time_slice.is_over()):
+            joint, is_first = queue.popleft(), False
             if joint.primary.is_over:
                 _refuse(joint)
             elif joint.pending.is_abandoned(now):
@@ -237,15 +238,12 @@ class _JointEntry:
         self.members: dict[Leadership, tuple[int, int]] = {}
         self._done: list[_Joint] = []
         self._afterwards: list[Callable[[], None]] = []
-        self._actions = self._size_bytes = self._bytes_max = self._unsettled = 0
+        self._size_bytes = self._bytes_max = self._unsettled = 0
 
     def take(self, joint: _Joint) -> None:
         """Evaluate a transaction, and add what it does."""
         request = joint.pending.request
         parts = (request, *(request.others or ()))
-        for part in parts:
-            self._actions += len(part.actions)
-        self.has_room = self._actions < ACTIONS_MAX  # also if it turns out to be cold
         evaluated = self._evaluate(joint, parts)
         if evaluated is not None:
             effects = [each for each in evaluated if isinstance(each, Effect)]
@@ -255,7 +253,7 @@ class _JointEntry:
                 joint.pending.is_unlogged = True
                 rests_on = [member.evaluator.depends_on for member in joint.members]
                 self._afterwards.append(partial(_answer_unlogged, joint, evaluated, rests_on))
-        self.has_room &= self._size_bytes < self._bytes_max // EASY_PART
+        self.has_room = self._size_bytes < self._bytes_max // EASY_PART
 
     def _evaluate(self, joint: _Joint, parts: Sequence[Write]) -> list[Evaluated] | None:
         """What each part would do; None when the transaction was answered instead."""

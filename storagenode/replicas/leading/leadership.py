@@ -4,10 +4,11 @@ A replica makes a `Leadership` when everything of earlier leaders is applied, an
 of its end. Nothing is carried from one to the next. Outcomes that come later are given to who waits for them, and
 change nothing else.
 
-When the group takes a proposal, the whole queue is evaluated in order and its outcomes become one log entry: while
-one fsync runs, writes gather for the next. Features bring their own parts to the entry (`draft.EntryPart`). What
-is answered without an entry of its own is a strong read (`unlogged`). A write whose old item is not in memory steps
-aside until it is (`held_writes`). An answer may wait for global indexes that lag (`index_debt`).
+When the group takes a proposal, the queue is evaluated in order for one time slice, and the outcomes become one log
+entry: while one fsync runs, writes gather for the next. Features bring their own parts to the entry
+(`draft.EntryPart`). What is answered without an entry of its own is a strong read (`unlogged`). A write whose old
+item is not in memory steps aside until it is (`held_writes`). An answer may wait for global indexes that lag
+(`index_debt`).
 """
 
 from collections import deque
@@ -21,6 +22,7 @@ from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
+from runtime.time_slice import TimeSlice
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.engine import WouldBlock
 from storagenode.feed.change_cache import ChangeCache
@@ -51,10 +53,8 @@ from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.write_turns import POLL_S, SHORT_ENTRY_BYTES
 
-BATCH_REQUESTS_MAX: Final = 512
-"""Maximum actions evaluated in one go: some ten milliseconds at most. The rest goes into the next entry."""
 BATCH_READ_BYTES_MAX: Final = 2 << 20
-"""Bytes of old items after which a batch ends: deleting a large item makes a small entry, but takes long."""
+"""Bytes of old items after which a batch ends: deleting a large item makes a small entry, but reads much."""
 ENTRY_BYTES_EASY: Final = 1 << 20
 """Bytes gathered for one entry, unless a single write has more: other work gets its turn between two entries."""
 
@@ -68,6 +68,7 @@ class Shared(Protocol):
     """What the leaderships of a shared group's partitions have in common (`joint.SharedLeading`)."""
 
     leaderships: "dict[int, Leadership]"
+    time_slice: TimeSlice
 
     def take(self, primary: "Leadership", pending: PendingWrite) -> None:
         """Queue a transaction over several partitions of the group."""
@@ -121,6 +122,7 @@ class Leadership:
         self._confirm_replica = confirm
         self._engine_budget = context.engine.budget
         self._turns = context.write_turns
+        self._slice = TimeSlice(context.environment.now) if shared is None else shared.time_slice
         self._is_scheduled = self._is_stalled = False
         self.draft = draft = Draft(owner)
         self._overlay: Overlay = {}
@@ -259,17 +261,20 @@ class Leadership:
     def _take_turn(self) -> bool:
         """Move this table's due of writes into the entry. False if the rest has to wait for the engine."""
         now, turns, table_id = self._environment.now(), self._turns, self.owner.table_id
-        if self.owner.records_all or not self.writes.queue:  # the catalog never yields
-            self._take_writes(now, 1, ENTRY_BYTES_EASY)
+        queue = self.writes.queue
+        if queue and self.shared is None:
+            self._slice.renew(queue[0].arrived)
+        if self.owner.records_all or not queue:  # the catalog never yields
+            self._take_writes(now, ENTRY_BYTES_EASY)
             return True
-        divisor = turns.divisor(table_id, now)
+        has_company = turns.has_company(table_id, now)
         if self._engine_budget.is_open:
-            self._take_writes(now, divisor, SHORT_ENTRY_BYTES if divisor > 1 else ENTRY_BYTES_EASY)
+            self._take_writes(now, SHORT_ENTRY_BYTES if has_company else ENTRY_BYTES_EASY)
             return True
         left = turns.stalled_bytes_left(table_id, self._engine_budget)
         if left > 0:
             before = self.draft.budget
-            self._take_writes(now, divisor, left)
+            self._take_writes(now, left)
             turns.charge(table_id, before - self.draft.budget)
             return True
         if not self._is_stalled:
@@ -308,19 +313,17 @@ class Leadership:
                 return False
         return True
 
-    def _take_writes(self, now: float, divisor: int, bytes_easy: int) -> None:
-        """Move writes from the queue into the entry, up to `bytes_easy` and the other limits over `divisor`."""
+    def _take_writes(self, now: float, bytes_easy: int) -> None:
+        """Move writes from the queue into the entry, until it has `bytes_easy` or the time slice is over."""
         draft, writes = self.draft, self.writes
         if draft.split is not None:
             return
         queue = writes.queue
         reserve = max(draft.budget - bytes_easy, 0)  # for the first write alone
-        count, evaluator, held = 0, self.evaluator, self.held
-        count_max = BATCH_REQUESTS_MAX // divisor
-        read_max = evaluator.read_bytes + BATCH_READ_BYTES_MAX // divisor
-        while queue and count < count_max and evaluator.read_bytes < read_max:
-            pending = queue[0]
-            count += len(pending.request.actions) or 1
+        evaluator, held, is_first = self.evaluator, self.held, True
+        read_max = evaluator.read_bytes + BATCH_READ_BYTES_MAX
+        while queue and evaluator.read_bytes < read_max and (is_first or not self._slice.is_over()):
+            pending, is_first = queue[0], False
             if (held.writes or pending.old_items) and held.must_wait(pending):
                 held.hold(queue.popleft())
                 continue

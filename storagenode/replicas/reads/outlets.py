@@ -19,6 +19,7 @@ from proto.wire.messages import Page, Unavailable, Value, Values
 from proto.wire.overload import ANSWERS_FULL, LINK_BUSY
 from proto.wire.transaction_messages import Together
 from raft.group import Environment
+from runtime.time_slice import TimeSlice
 
 LINK_UNSENT_BYTES_MAX: Final = 1 << 20
 ANSWER_BYTES_MAX: Final = 64 << 20
@@ -115,15 +116,15 @@ class Outlets:
                 self._links.discard(link)
         return unsent
 
-    def _look_later(self) -> None:
+    def _look_later(self, delay_s: float = POLL_S) -> None:
         if self._count and not self._is_looking:
             self._is_looking = True
-            self._environment.call_later(POLL_S, self._look)
+            self._environment.call_later(delay_s, self._look)
 
     def _look(self) -> None:
-        """Send the waiting answers that their links can take by now."""
+        """Send the waiting answers that their links can take by now: one on each, and more within a time slice."""
         self._is_looking = False
-        now = self._environment.now()
+        now, time_slice, is_cut = self._environment.now(), TimeSlice(self._environment.now), False
         for link, queue in list(self._waiting.items()):
             while queue and (queue[0].until <= now or not link.is_up):
                 link.send(Unavailable(self._pop(queue).request_id, LINK_BUSY))
@@ -135,11 +136,13 @@ class Outlets:
                     again.append(waiting)
                 else:
                     self._give(link, waiting.answer)
+                    if is_cut := time_slice.is_over():
+                        break
             if not queue:
                 del self._waiting[link]
             for waiting in again:
                 waiting.execute()
-        self._look_later()
+        self._look_later(0.0 if is_cut else POLL_S)
 
     def _pop(self, queue: deque[_Waiting]) -> _Waiting:
         waiting = queue.popleft()

@@ -448,7 +448,7 @@ class Reads:
                     raise
                 scan.is_stale = is_stale
                 now = self._environment.now()
-                on_page = partial(self._page, link, request, position, now)
+                on_page = partial(self._page, link, request, position, now, scan)
                 table_id = CATALOG if request.group == CATALOG_GROUP else self._owner.table_id
                 deadline = Deadline(link, request.timeout_ms, now)
                 self._scans.run(scan, self._page_reader, on_page, table_id, deadline)
@@ -540,10 +540,16 @@ class Reads:
             self._send_large(link, request, answer, size)
 
     def _page(
-        self, link: Link, request: Query, position: int, began: float, result: PageScan | Exception
+        self,
+        link: Link,
+        request: Query,
+        position: int,
+        began: float,
+        scan: PageScan,
+        error: Exception | None,
     ) -> None:
-        if isinstance(result, PageScan):
-            page = result.page(position)
+        if error is None:
+            page = scan.page(position)
             if len(page.items) <= SMALL_ANSWER_BYTES:
                 link.send(page)
             else:
@@ -555,7 +561,7 @@ class Reads:
             if load.reads >= load.next_read:
                 load.sample_read(request.start, request.end, request.attributes)
         else:
-            self._fail(link, request, result)
+            self._fail(link, request, error)
 
     def _fail(self, link: Link, request: Read, error: Exception) -> None:
         if isinstance(error, DynamoDBError):

@@ -1,6 +1,7 @@
-"""Runs the pages of Query and Scan in short steps, behind the single reads and writes of a node.
+"""Runs the pages of Query, Scan and change feeds in short steps, behind the single reads and writes of a node.
 
-A page's first step runs at once, so a small Query is as quick as a get. A page that needs more steps is *long*.
+A page's first step runs at once, so a small Query is as quick as a get. First steps share one time slice in each
+turn. A page that needs more steps is *long*.
 Long pages rotate in slices of the loop's time. Between two slices the loop turns `TURNS_BETWEEN` times. An idle
 turn takes microseconds, so a page alone loses little. But whatever has arrived during a slice is finished before
 the next one, even a write, which needs several turns.
@@ -19,24 +20,25 @@ from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 from itertools import count
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from proto.wire.overload import DEADLINE_PASSED, PAGES_FULL, QUEUE_OLD
 from raft.group import Environment
-from storagenode.engines.cold_reads.readers import Reader
+from runtime.time_slice import SLICE_S
+from storagenode.engines.cold_reads.readers import Reader, Steps
 from storagenode.engines.cold_reads.waits import DiskBusy
 from storagenode.engines.engine import WouldBlock
 from storagenode.replicas.reads.fair_queue import FairQueue
-from storagenode.replicas.reads.query_pages import STEP_ITEMS, PageScan
+from storagenode.replicas.reads.query_pages import STEP_ITEMS
 from storagenode.replicas.shedding import BACKLOG_MIN, Deadline, Shed, StandingQueue
 
 PAGES_MAX: Final = 1_000
 """Maximum unfinished pages; each holds a state of the engine. More are refused."""
 CATALOG: Final = -1
 """Stands for the table of the catalog's pages, which are never refused."""
-SLICE_S: Final = 0.0005
+STEP_S: Final = SLICE_S / 2
 """The time of a step, and of a slice on a loop that is not busy. It is what a request waits for long pages."""
-SLICE_S_MAX: Final = 0.004
+LONG_SLICE_S: Final = 2 * SLICE_S
 """The longest slice. It bounds what long pages add to a turn of the loop that is long already."""
 TURNS_BETWEEN: Final = 6
 """Turns of the loop from one slice to the next: as many as a write needs from its frame to the log's sync."""
@@ -46,17 +48,29 @@ LONG_THREADS_MIN: Final = 2
 """Long pages that may be in threads at once, so that one computes while another waits for the disk."""
 THREAD_STEP_S: Final = 0.008
 """The longest that a step takes in one of those threads if it only computes. A slower one waits for the disk."""
-FIRST_STEPS_S: Final = 0.002
-"""Time that first steps may take of one turn: some thirty small Queries. Further pages begin in the next."""
 
-OnPage: TypeAlias = Callable[[PageScan | Exception], None]
+
+class Scan(Steps, Protocol):
+    """An unfinished page of items or of a change feed.
+
+    Attributes:
+        items_per_step: How many items its next step should take.
+    """
+
+    items_per_step: int
+
+    def close(self) -> None:
+        """Close the page's cursor."""
+
+
+OnPage: TypeAlias = Callable[[Exception | None], None]
 
 
 class _Page(NamedTuple):
     """An unfinished page. Pages sort by `number`, which counts them as they arrive."""
 
     number: int
-    scan: PageScan
+    scan: Scan
     reader: Reader
     on_page: OnPage
     table_id: int
@@ -92,9 +106,9 @@ class ScanRunner:
         return len(self._new) + len(self._long) + len(self._cold)
 
     def run(
-        self, scan: PageScan, reader: Reader, on_page: OnPage, table_id: int, deadline: Deadline
+        self, scan: Scan, reader: Reader, on_page: OnPage, table_id: int, deadline: Deadline
     ) -> None:
-        """Make the page; `on_page` gets it, or the exception that ended it, now or in a later turn.
+        """Make the page; `on_page` gets None, or the exception that ended it, now or in a later turn.
 
         Raises:
             Shed: It was not begun.
@@ -107,7 +121,7 @@ class ScanRunner:
         page = _Page(next(self._numbers), scan, reader, on_page, table_id, now, deadline)
         self._unfinished.setdefault(table_id, {})[page.number] = page
         self._unfinished_count += 1
-        if self._new.tables or self._first_steps_s >= FIRST_STEPS_S:
+        if self._new.tables or self._first_steps_s >= SLICE_S:
             self._new.append(table_id, page)
         else:
             self._begin(page, now)
@@ -144,16 +158,14 @@ class ScanRunner:
             del self._unfinished[table_id]
             self._standing.pop(table_id, None)
             self._was_oldest.discard(table_id)
-        if error is None:
-            page.on_page(page.scan)
-        else:
+        if error is not None:
             page.scan.close()
-            page.on_page(error)
+        page.on_page(error)
 
     def _begin(self, page: _Page, now: float) -> float:
         """Run a page's first step, and return the time that it took."""
         try:
-            if not self._step(page, now, SLICE_S):
+            if not self._step(page, now, STEP_S):
                 self._queue(page)
         except WouldBlock:
             self._step_in_thread(page, is_long=False)
@@ -247,7 +259,7 @@ class ScanRunner:
         self._first_steps_s = 0.0
         if self._new.tables or self._long.tables:
             self._schedule()
-        while self._new.tables and self._first_steps_s < FIRST_STEPS_S:
+        while self._new.tables and self._first_steps_s < SLICE_S:
             page, took_s = self._new.next_in_turn().popleft(), 0.0
             try:
                 took_s = self._begin(page, self._now())
@@ -258,7 +270,7 @@ class ScanRunner:
             now = self._now()
             waited_s = now - self._waiting_since
             if self._waited_turns >= TURNS_BETWEEN or waited_s >= WAIT_S_MAX:
-                self._slice(now, now + min(max(SLICE_S, waited_s / 2), SLICE_S_MAX))
+                self._slice(now, now + min(max(STEP_S, waited_s / 2), LONG_SLICE_S))
 
     def _slice(self, now: float, until: float) -> None:
         """Step the long pages. A step that has begun in time is finished.
@@ -275,7 +287,7 @@ class ScanRunner:
             page = pages[place]
             del pages[place]
             try:
-                if not self._step(page, now, min(until - now, SLICE_S)):
+                if not self._step(page, now, min(until - now, STEP_S)):
                     pages.insert(place if is_oldest else len(pages), page)
             except WouldBlock:
                 self._cold.append(table_id, page)
@@ -294,6 +306,6 @@ def _items_per_step(items: int, took_s: float) -> int:
     A reader looks at the clock only after several items, which is too late under a costly filter. The number grows
     again, since a step is also slow when the system gives the processor to another process.
     """
-    if took_s > 2 * SLICE_S:
-        return max(1, int(items * SLICE_S / took_s))
-    return min(2 * items, STEP_ITEMS) if took_s < SLICE_S / 2 else items
+    if took_s > 2 * STEP_S:
+        return max(1, int(items * STEP_S / took_s))
+    return min(2 * items, STEP_ITEMS) if took_s < STEP_S / 2 else items

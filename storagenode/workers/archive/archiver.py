@@ -28,6 +28,7 @@ from proto.wire.link import Link
 from raft.group import GroupId
 from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_under_prefix
 from runtime.objects.store import StoreError
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import Engine, feed_key
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.feed_state import FeedChange, FeedState
@@ -42,10 +43,8 @@ from storagenode.workers.archive.uploads import Uploads
 log = logging.getLogger(__name__)
 
 SEGMENT_BYTES: Final = 2 << 20
-SLICE_RECORDS: Final = 250
-"""Records read in one turn of the loop: about half a millisecond."""
 CATCH_UP_FACTOR: Final = 2
-"""Further records read for each that the partition has written in that turn, so no load outruns the archive."""
+"""Records that a time slice reads at least for each that was written since the last, so no load outruns it."""
 BACKLOG_BYTES_MAX: Final = 4 << 30
 """Maximum bytes on disk of the changes that a partition keeps while the store is unavailable."""
 ANSWER_S: Final = 0.7
@@ -342,23 +341,24 @@ class _Archive:
         foreign: _Foreign = {}
         size, at = 0, self._stands.position
         engine, group = self._dependencies.engine, self.replica.group_id
+        time_slice = TimeSlice(asyncio.get_running_loop().time)
         while at < upto and size < SEGMENT_BYTES:
             newest = self.replica.feed_position
-            await asyncio.sleep(0)
+            await time_slice.next_slice()
             if not self.is_wanted():
                 return [], {}
             written = self.replica.feed_position - newest
-            last = min(at + SLICE_RECORDS + CATCH_UP_FACTOR * written, upto)
+            owed = at + CATCH_UP_FACTOR * written
             rules, owned = self.replica.feed.rules, (self.replica.start, self.replica.end)
             rule = None if rules is None else rules.replication
-            for record in read_feed(engine, group, at, last):
+            for record in read_feed(engine, group, at, upto):
                 if origin := origin_of(engine, record, rule, owned):
                     foreign[len(changes)] = origin
                 changes.append(record)
                 size += len(record.key) + len(record.new or b"")
                 size += len(record.old or b"") if record.has_undo else 0
                 at = record.position
-                if size >= SEGMENT_BYTES:
+                if size >= SEGMENT_BYTES or (at >= owed and time_slice.is_over()):
                     break
         return changes, foreign
 

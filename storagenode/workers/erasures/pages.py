@@ -23,6 +23,7 @@ from proto.wire.link import Link
 from proto.wire.messages import DELETE, Action, Message, Write, Written, WrongPartition
 from proto.wire.region_messages import Version
 from runtime.jobs.scheduler import Turn
+from runtime.time_slice import TimeSlice
 from storagenode.engines.engine import DATA, Engine, Range, data_range
 from storagenode.feed.consumers import Consumer
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
@@ -36,8 +37,9 @@ from storagenode.workers.regions.sender import RegionSender
 
 PAGE_RECORDS: Final = 300
 PAGE_BYTES: Final = 512 << 10
-PAGE_S: Final = 0.003
-"""A page ends at any of these limits. It is read in one turn of the event loop."""
+"""A page ends at these limits, or with its time slice. It is read in one turn of the event loop."""
+FULL_PAGE_SLICES: Final = 3
+"""The time slices of a page while jobs give way to nobody. Each page costs a round trip."""
 DELETES_MAX: Final = 128
 """Maximum deletions of a page."""
 ANSWER_TIMEOUT_S: Final = 3.0
@@ -139,11 +141,12 @@ class ErasurePages:
     def _read(self, replica: Replica, request: AskErasure) -> _Found:
         ranges = request.ranges or [(request.start, replica.end)]
         found = _Found(min(ranges[-1][1], replica.end), [0] * len(request.rules))
-        size, until = 0, self._now() + PAGE_S
+        slices = self._engine.budget.jobs.step_size(1, FULL_PAGE_SLICES)
+        size, time_slice = 0, TimeSlice(self._now, slices)
         with closing(self._steps(replica, request, ranges, found)) as steps:
             for count, (key, record_bytes) in enumerate(steps):
                 is_full = request.deletes and len(found.erased) >= DELETES_MAX
-                is_long = count >= PAGE_RECORDS or size >= PAGE_BYTES or self._now() >= until
+                is_long = count >= PAGE_RECORDS or size >= PAGE_BYTES or time_slice.is_over()
                 # The first two steps open a range and read a record, which even the slowest page must do.
                 if count > 1 and (is_full or is_long):
                     found.upto = key

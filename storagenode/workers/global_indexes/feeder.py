@@ -25,8 +25,9 @@ from proto.wire.messages import Answer, Refused, Write, Written
 from raft.group import Environment, GroupId
 from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.groups import GroupRequest, OnAnswer
+from runtime.time_slice import TimeSlice
 from storagenode.attention.agenda import Agenda
-from storagenode.attention.time_slice import SlicedCalls
+from storagenode.attention.sliced_queue import SlicedCalls
 from storagenode.engines.engine import DATA, Engine
 from storagenode.feed.change_cache import ChangeCache
 from storagenode.feed.consumers import Images, Kind
@@ -40,12 +41,9 @@ log = logging.getLogger(__name__)
 
 BATCH_RECORDS_MAX = 500
 BATCH_BYTES_MAX = 512 << 10
-"""Maximum bytes of a batch: a few milliseconds for the target's log, unless one entry is larger."""
-BATCH_REPAIRS_MAX = 200
+"""The limits of a batch, which its target takes in one piece. Making it also ends with its time slice."""
 BACKFILL_RATE = 5_000.0
 """Default limit on the items per second that a node reads for backfills; 0: no limit."""
-SLICE_S = 0.01
-"""Time of one turn of the loop for making batches. After a stall, hundreds of targets want a full one at once."""
 BATCH_TIMEOUT_S = 5.0
 STALL_S = 2.0
 """Clients do not wait for a target whose batch has had no answer for so long (`index_debt`)."""
@@ -112,7 +110,7 @@ class IndexFeeder:
         self.engine = engine
         self.environment = environment
         self.agenda = Agenda(node, self._drop)
-        self.turns = SlicedCalls(environment, SLICE_S)
+        self.turns = SlicedCalls(environment)
         self.reader = PageReader(engine, environment, self.turns, backfill_rate)
         self._connect = connect
         self._client: Client | None = None
@@ -378,8 +376,8 @@ class Target:
         self._feeder = source.feeder
         self._seen = 0  # the changes after `durable` up to here have nothing for this target
         self._noted = 0  # the position up to which that was reported to the target
-        self._in_flight = False
-        self._sent_at = 0.0
+        self._in_flight, self._sent_at = False, 0.0
+        self._slice = TimeSlice(self._feeder.environment.now)
         self._failures = 0
         self._waits = False  # for a retry
         self._must_advance = False
@@ -511,7 +509,7 @@ class Target:
                 record = self._feeder.engine.get(DATA + key)
                 batch.take_entry(entry_key, key, None if record is None else open_record(record))
             self._repairing.append(entry_key)
-            if len(self._repairing) >= BATCH_REPAIRS_MAX or batch.size >= BATCH_BYTES_MAX:
+            if self._is_full(batch, len(self._repairing)):
                 break
 
     def _repaired(self) -> None:
@@ -557,10 +555,11 @@ class Target:
         batch = IndexBatch(self.rule, self.start, self.end)
         assert replica.feed.rules is not None
         changes = []
+        self._slice.renew(self._sent_at)  # a target that answers slowly gets few batches
         for writes in self._source.changes.read(replica.feed.rules.global_indexes, after, position):
             changes.append(writes.get(self.rule.number, ()))
             batch.take(changes[-1])
-            if len(changes) >= BATCH_RECORDS_MAX or batch.size >= BATCH_BYTES_MAX:
+            if self._is_full(batch, len(changes)):
                 break
         upto, progress, key = after + len(changes), self.progress, self.progress.key
         self._has_changes = bool(len(batch))
@@ -593,6 +592,9 @@ class Target:
         elif self._stop is not None and upto == self._stop[0]:
             self._is_stopped = True
             self._stop[1](self.durable, key)
+
+    def _is_full(self, batch: IndexBatch, count: int) -> bool:
+        return count >= BATCH_RECORDS_MAX or batch.size >= BATCH_BYTES_MAX or self._slice.is_over()
 
     def _untold_children(self) -> tuple[int, list[int]]:
         """Return the next position at which the source was split, and the children that got parts of its range.

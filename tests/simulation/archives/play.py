@@ -49,7 +49,6 @@ IDLE_TRIES = 10
 DAY_S = 6
 SMALL = (
     (storagenode.workers.archive.archiver, "SEGMENT_BYTES", 500),
-    (storagenode.workers.archive.archiver, "SLICE_RECORDS", 2),
     (storagenode.workers.archive.base_copies, "PART_BYTES", 300),
     (storagenode.workers.archive.base_copies, "SLICE_RECORDS", 2),
     (storagenode.workers.archive.base_copies, "COPIES_MAX", 1),

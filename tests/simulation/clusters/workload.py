@@ -42,6 +42,7 @@ import storagenode.snapshots.snapshot_sending
 import storagenode.snapshots.snapshots
 import storagenode.snapshots.spare_ranges
 import storagenode.workers.abandoned_transactions.resolver
+import storagenode.workers.erasures.pages
 import storagenode.workers.expiry.expirer
 import storagenode.workers.global_indexes.backfill
 import storagenode.workers.global_indexes.comparing
@@ -51,6 +52,7 @@ import storagenode.workers.streams.trimming
 from admin.control.moves.mover import Moves
 from catalog.rows import CATALOG_GROUP
 from runtime.time_bounds import REQUEST_TIMEOUT_S
+from runtime.time_slice import SLICE_S, TimeSlice
 from tests.simulation.campaigns.limits import drawn_limits
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import Checker, check_histories
@@ -78,8 +80,25 @@ REPAIR_S = 40.0
 REPAIR_GROUP_S = 2.0
 """Within this time, and this for each partition, what is wrong with one disk is found and repaired, when nothing
 else is: all that the disk had may have to be sent again, at the rate of snapshots."""
+PIECES_PER_SLICE = 4
+
+
+def _is_over_after_a_piece(time_slice: TimeSlice) -> bool:
+    """Stands for `TimeSlice.is_over`. Work takes no simulated time, so without a charge no slice would ever end."""
+    time_slice._ends_at -= 1.01 * SLICE_S / PIECES_PER_SLICE
+    return time_slice._now() >= time_slice._ends_at
+
+
+class _UnchargedSlice(TimeSlice):
+    """For pages of erasures. Each costs a round trip, and their scenes give them a clock of their own."""
+
+    is_over = TimeSlice.is_over
+
+
 # Bounds made small, so that seconds of simulated life reach them: each is (module, name, value).
 SMALL = (
+    (TimeSlice, "is_over", _is_over_after_a_piece),
+    (storagenode.workers.erasures.pages, "TimeSlice", _UnchargedSlice),
     (storagenode.snapshots.snapshot_sending, "CHUNK_BYTES", 400),
     (storagenode.snapshots.installing, "BUFFER_BYTES", 700),
     (storagenode.snapshots.spare_ranges, "KEPT_S", 6.0),
@@ -99,7 +118,6 @@ SMALL = (
     (storagenode.feed.readers, "RECORDS_KEPT", 12),
     (storagenode.replicas.replica, "RECORDS_KEPT", 12),
     (storagenode.workers.global_indexes.feeder, "BATCH_RECORDS_MAX", 4),
-    (storagenode.workers.global_indexes.feeder, "BATCH_REPAIRS_MAX", 2),
     (storagenode.workers.global_indexes.backfill, "PAGE_ITEMS", 2),
     (storagenode.feed.change_cache, "CHANGES_KEPT", 6),
     (storagenode.workers.global_indexes.feeder, "ADVANCE_S", 0.3),
@@ -132,7 +150,6 @@ SMALL = (
     (storagenode.groups.grouping, "CALM_S", 3.0),
     (storagenode.groups.groups, "UNUSED_S", 2.5),
     (storagenode.groups.shares, "ENTRY_BYTES_EASY", 1_500),
-    (storagenode.groups.shares, "CALLS_MAX", 3),
     (storagenode.groups.shares, "CHANGES_MAX", 2),
     (admin.control.moves.repair, "INTERVAL_S", 2.0),
     (admin.control.moves.balance, "INTERVAL_S", 1.5),

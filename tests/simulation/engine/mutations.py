@@ -98,8 +98,8 @@ REWRITES = {
         "plain-text",
         EncryptingEngine,
         "write_bulk",
-        "self.cipher.is_used",
-        "False",
+        "not cipher.is_used",
+        "True",
     ),
     "a buffered write is not encrypted": (
         "plain-text",

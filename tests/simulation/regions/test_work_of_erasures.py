@@ -17,6 +17,7 @@ from datamodel.items.key_encoding import collection_start
 from proto.admin_pb2 import DescribeErasuresRequest
 from runtime.jobs.pacing import Pacing
 from runtime.jobs.scheduler import Scheduler
+from runtime.time_slice import SLICE_S
 from storagenode.workers.erasures import pages
 from storagenode.workers.erasures.purges import Purges
 from tests.simulation.clusters.copies import call, contents, put
@@ -158,8 +159,14 @@ def test_a_whole_key_goes_from_both_sides_of_a_split_and_from_a_local_index(
     assert set(opened) == {"gone"}
 
 
-@pytest.mark.parametrize(("step_s", "longest"), [(0.0, len(OTHERS)), (0.0007, 3), (1.0, 1)])
-def test_a_page_ends_by_the_clock_and_still_gets_on(monkeypatch, opened, step_s, longest):
+@pytest.mark.parametrize(
+    ("step_s", "slices", "longest"),
+    [(0.0, 1, len(OTHERS)), (0.23 * SLICE_S, 1, 3), (0.7 * SLICE_S, 3, 3), (1.0, 3, 1)],
+)
+def test_a_page_ends_by_the_clock_and_still_gets_on(monkeypatch, opened, step_s, slices, longest):
+    monkeypatch.setattr(
+        Scheduler, "step_size", lambda _, short, full: short if slices == 1 else full
+    )
     lengths, real = [], pages.ErasurePages._read
 
     def read(self, *arguments):

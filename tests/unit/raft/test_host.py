@@ -18,6 +18,7 @@ from raft.group import (
 )
 from raft.host import MultiRaftHost
 from raft.node_log import Corruption
+from runtime.time_slice import SLICE_S, TimeSlice
 from tests.support.stalls import without_stalls
 from tests.support.waiting import until
 
@@ -221,7 +222,7 @@ def test_a_transfer_under_load_waits_for_what_was_proposed_and_loses_nothing(tmp
 
 @pytest.mark.parametrize(
     ("cost_s", "expected"),
-    [(0.004, [[1, 2, 3, 4]] * 2), (0.006, [[1, 2, 4], [3, 1, 4]])],
+    [(0.4 * SLICE_S, [[1, 2, 3, 4]] * 2), (0.6 * SLICE_S, [[1, 2, 4], [3, 1, 4]])],
 )
 def test_leaders_share_the_time_of_a_turn_and_an_urgent_one_always_proposes(
     tmp_path, cost_s, expected
@@ -245,7 +246,7 @@ def test_leaders_share_the_time_of_a_turn_and_an_urgent_one_always_proposes(
             )
         )
         began = host.now()
-        host.now = lambda: began + cost_s * len(called)
+        host._proposing = TimeSlice(lambda: began + cost_s * len(called))
         host.is_urgent = lambda group: group == 4
         for group in groups.values():
             group.ask_writable()

@@ -260,6 +260,19 @@ class Harness:
         assert len(self.replies) == before + 1, "a request has exactly one reply"
         return self.replies[-1]
 
+    def request_on_loop(self, operation, request):
+        """Do a `request` whose reply may take turns of a loop, as a large page does."""
+
+        async def reply():
+            before = len(self.replies)
+            self.start(operation, request)
+            while len(self.replies) == before:
+                await self._gather()
+                await asyncio.sleep(0)
+            return self.replies[-1]
+
+        return asyncio.run(reply())
+
     def ok(self, operation, **members):
         """A request that must succeed; its body."""
         members.setdefault("TableName", "Things")

@@ -106,7 +106,8 @@ def test_a_failing_readiness_check_closes_one_connection_only(caplog):
 
 
 def test_others_have_their_turn_while_metrics_are_written(monkeypatch):
-    monkeypatch.setattr(observability, "TURN_S", 0.0)
+    monkeypatch.setattr("runtime.time_slice.SLICE_S", 0.0)
+    monkeypatch.setattr("runtime.time_slice.SLICE_S_MAX", 0.0)
     registry = CollectorRegistry()
     requests = Counter("quorate_test_requests", "Requests.", ["table"], registry=registry)
     for number in range(500):

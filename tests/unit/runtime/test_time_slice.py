@@ -2,8 +2,11 @@
 
 import asyncio
 from collections import Counter
+from types import SimpleNamespace
 
-from runtime.time_slice import SLICE_S, TimeSlice
+import pytest
+
+from runtime.time_slice import SLICE_S, SLICE_S_MAX, TimeSlice
 from tests.support.turns import WorkClock
 
 
@@ -49,3 +52,54 @@ def test_a_cancelled_task_does_not_hold_up_the_others():
         return [task.cancelled() for task in tasks]
 
     assert clock.run(scenario()) == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("waits", "length"),
+    [
+        ((1.9, 1.9), 1),
+        ((9, 9), 4.5),
+        ((0, 500), 1),
+        ((500, 0), 1),
+        ((500, 500), SLICE_S_MAX / SLICE_S),
+    ],
+)
+def test_a_slice_grows_after_two_long_waits_up_to_a_limit(waits, length):
+    clock = WorkClock()
+    time_slice = TimeSlice(clock.now)
+    for waited in waits:
+        clock.spend(1.0)
+        time_slice.renew(clock.now() - waited * SLICE_S)
+    clock.spend(0.99 * length * SLICE_S)
+    assert not time_slice.is_over()
+    clock.spend(0.02 * length * SLICE_S)
+    assert time_slice.is_over()
+
+
+def test_a_task_keeps_a_share_of_a_loop_whose_turns_are_all_long():
+    clock = WorkClock()
+
+    def other_work():
+        clock.spend(20 * SLICE_S)
+        asyncio.get_running_loop().call_soon(other_work)
+
+    async def work():
+        other_work()
+        time_slice = TimeSlice(clock.now)
+        for _ in range(1000):
+            clock.spend(SLICE_S / 10)
+            await time_slice.give_way()
+
+    clock.run(work())
+    assert 100 * SLICE_S / clock.now() > 0.15
+
+
+@pytest.mark.parametrize(("cost_s", "sleeps"), [(0.6 * SLICE_S, 50), (SLICE_S / 1000, 0)])
+def test_a_thread_sleeps_after_each_slice(monkeypatch, cost_s, sleeps):
+    clock, slept = WorkClock(), []
+    monkeypatch.setattr("runtime.time_slice.time", SimpleNamespace(sleep=slept.append))
+    time_slice = TimeSlice(clock.now)
+    for _ in range(100):
+        clock.spend(cost_s)
+        time_slice.give_way_in_thread()
+    assert slept == [SLICE_S] * sleeps

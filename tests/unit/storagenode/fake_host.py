@@ -123,7 +123,7 @@ def make_node(
     on_engine_failure=_raise,
 ):
     environment, spawn = FakeEnvironment(), spawn or (lambda work: None)
-    apply_round = ApplyRound(engine, lambda error: None)
+    apply_round = ApplyRound(engine, lambda error: None, lambda: 0.0)
     host.round = apply_round
     node = Node(
         lambda: OWN,

@@ -16,6 +16,7 @@ from proto.wire.transaction_messages import (
     Participant,
     TransactionStep,
 )
+from runtime.time_slice import SLICE_S
 from storagenode.serving import backlog
 from tests.support.partition import FakeLink
 from tests.unit.storagenode.test_node import Rig
@@ -34,7 +35,7 @@ class Busy(Rig):
         self.requests._answer = self._work
 
     def _work(self, link, message):
-        self.environment.time += 1.01 * backlog.SLICE_S / PER_SLICE
+        self.environment.time += 1.01 * backlog.SLICES * SLICE_S / PER_SLICE
         self.handled.append(message)
 
     def receive(self, messages, link=None):

@@ -406,7 +406,7 @@ def test_metrics_are_read_when_asked_for(tmp_path):
     measured.append(b"678", lambda: calls.append(2), b"")
     assert calls == [1, 2]
     registry = CollectorRegistry()
-    checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None), list, lambda: 0.0)
+    checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None, float), list, lambda: 0.0)
     registry.register(NodeCollector(node, engine, world.round, checkpoints, measured))
     text = generate_latest(registry).decode()
     for line in (
@@ -517,7 +517,7 @@ def test_a_node_tells_by_itself_that_it_lags_and_whether_it_knows_a_leader(tmp_p
     engine, world = MemoryEngine(), World()
     node = make_node(engine, FakeHost())
     node.replicas[7] = world.replica
-    checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None), list, lambda: 0.0)
+    checkpoints = Checkpoints(engine, ApplyRound(engine, lambda e: None, float), list, lambda: 0.0)
     registry = CollectorRegistry()
     log = MeasuredLog(InstantLog(), float)
     registry.register(NodeCollector(node, engine, world.round, checkpoints, log))

@@ -1,8 +1,11 @@
 """Query and Scan through the dispatcher, over partition groups in memory."""
 
+import asyncio
+
 import pytest
 
 from datamodel.items.key_encoding import partition_bounds, segment_range
+from router.paging.page_answers import LARGE_PAGE_BYTES
 from tests.unit.router.harness import VALIDATION, Harness, table, thing
 
 
@@ -188,6 +191,7 @@ def test_scan_pages(plain, limit):
 
 
 def test_a_page_ends_at_one_megabyte_over_all_partitions(plain):
+    plain.request = plain.request_on_loop
     plain.put(*(sized(f"k{n}", 100_000) for n in range(25)))
     body = plain.ok("Scan", ReturnConsumedCapacity="TOTAL")
     assert body["Count"] == 11  # the item that crosses 1 MB is included
@@ -252,3 +256,25 @@ def test_a_start_key_must_lie_in_the_segment(plain):
             )
     assert sorted(codes) == [200, 400, 400, 400]
     assert segment_range(300, 0, 4)[0] == partition_bounds(300, 4)[0]
+
+
+def replies_by_turn(harness, *requests):
+    """Dispatch Scans in one turn of a loop. Return how many replies that turn and each later one have."""
+
+    async def count():
+        counts, before = [], len(harness.replies)
+        for members in requests:
+            harness.start("Scan", {"TableName": "Things", **members})
+        while sum(counts) < len(requests):
+            counts.append(len(harness.replies) - before - sum(counts))
+            await asyncio.sleep(0)
+        return counts
+
+    return asyncio.run(count())
+
+
+@pytest.mark.parametrize(("excess", "counts"), [(-200, [3]), (0, [1, 1, 1])])
+def test_each_large_page_is_sent_in_a_turn_of_its_own(plain, excess, counts):
+    plain.put(sized("a", LARGE_PAGE_BYTES + excess))
+    assert list(filter(None, replies_by_turn(plain, {}, {}, {}))) == counts
+    assert [body["Count"] for _, body in plain.replies[-3:]] == [1, 1, 1]

@@ -13,6 +13,7 @@ from datamodel.items.key_encoding import KeySchema
 from proto.wire.feed_messages import FeedPage, FeedRecord
 from router.operations.streams import get_records
 from router.streams.stream_access import iterator_time_ms
+from runtime.streams import stream_records
 from runtime.streams.stream_ids import (
     ITERATOR_LIFE_MS,
     ShardIterator,
@@ -20,6 +21,8 @@ from runtime.streams.stream_ids import (
     encode_iterator,
 )
 from runtime.streams.stream_records import PAGE_BYTES_MAX, fitting_records
+from runtime.time_slice import SLICE_S
+from tests.support.turns import WorkClock
 
 STREAM = StreamRow(
     256, "2026-01-01T00:00:00.000", "orders", "NEW_IMAGE", KeySchema("pk", "S"), "ENABLED", 5
@@ -51,11 +54,8 @@ def test_an_answer_has_a_megabyte_of_records_or_one(sizes, fit):
     assert [each["dynamodb"]["SizeBytes"] for each in shown] == sizes[:fit]
 
 
-@pytest.mark.parametrize("has_ended", [False, True])
-@pytest.mark.parametrize(("sizes", "goes_on_at"), [([], 3), ([9, 9], 5), ([600_000] * 3, 4)])
-def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, has_ended):
-    """Not a page later; and what did not fit is still to come."""
-    records = [record(position, size) for position, size in enumerate(sizes, 3)]
+def get_records_of(monkeypatch, records, has_ended=False, now=float):
+    """Return a GetRecords, still to be awaited, whose partition answers with these records."""
 
     async def read(*_, **__):
         return FeedPage(0, records, 2 + len(records), has_ended=has_ended)
@@ -73,7 +73,7 @@ def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, 
         region="us-east-1",
         catalog=catalog,
         admission=None,
-        now=float,
+        now=now,
     )
     iterator = encode_iterator(ShardIterator(256, STREAM.label, 7, 1, 3, False, 5000))
     call = SimpleNamespace(
@@ -83,7 +83,25 @@ def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, 
         waits_until=9.0,
         resume=lambda: None,
     )
-    answer = asyncio.run(get_records.handle(GetRecordsInput(ShardIterator=iterator), call))
+    return get_records.handle(GetRecordsInput(ShardIterator=iterator), call)
+
+
+@pytest.mark.parametrize(("cost_s", "turns"), [(0.6 * SLICE_S, 50), (SLICE_S / 1000, 1)])
+def test_records_are_converted_in_time_slices_and_all_are_in_the_answer(monkeypatch, cost_s, turns):
+    clock, records = WorkClock(), [record(position, 9) for position in range(3, 103)]
+    monkeypatch.setattr(
+        stream_records, "stream_record", clock.costing(cost_s, stream_records.stream_record)
+    )
+    answer = clock.run(get_records_of(monkeypatch, records, now=clock.now))
+    assert (len(answer["Records"]), len(clock.spent_s)) == (100, turns)
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+@pytest.mark.parametrize(("sizes", "goes_on_at"), [([], 3), ([9, 9], 5), ([600_000] * 3, 4)])
+def test_a_closed_shard_ends_with_its_last_page(monkeypatch, sizes, goes_on_at, has_ended):
+    """Not a page later; and what did not fit is still to come."""
+    records = [record(position, size) for position, size in enumerate(sizes, 3)]
+    answer = asyncio.run(get_records_of(monkeypatch, records, has_ended))
     following = answer.get("NextShardIterator")
     if has_ended and len(answer["Records"]) == len(sizes):
         assert following is None

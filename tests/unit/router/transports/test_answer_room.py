@@ -146,12 +146,12 @@ def test_a_page_that_was_cut_short_is_read_again_at_one_moment(busy, forward, li
         "ReturnConsumedCapacity": "TOTAL",
         **({"Limit": limit} if limit else {}),
     }
-    status, answer = busy.request("Query", request)
+    status, answer = busy.request_on_loop("Query", request)
     asked = [r for r in busy.storage.requests if isinstance(r, Query)]
     assert (status, [r.answer_max for r in asked]) == (200, [SMALL_ANSWER_BYTES, 0])
     assert len({(r.start, r.end, r.limit) for r in asked}) == 1
     busy.storage.in_flight = 0
-    assert busy.request("Query", request) == (200, answer)
+    assert busy.request_on_loop("Query", request) == (200, answer)
     assert len(busy.storage.requests) == 3
     assert answer["Count"] == answer["ScannedCount"] == (limit or 12)
 

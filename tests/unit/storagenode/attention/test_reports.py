@@ -9,11 +9,13 @@ from admin.control.node_reports import KnownReplicas, ReportChange
 from proto import control_pb2
 from proto.wire.messages import Get, Write
 from proto.wire.transaction_messages import GetTogether
+from runtime.time_slice import SLICE_S
 from storagenode.data_directory import Peer
 from storagenode.serving import reports
 from storagenode.serving.reports import Reports
 from tests.support.memory_engine import MemoryEngine
 from tests.support.partition import MEMBERS, FakeLink, fresh_state, put
+from tests.support.turns import WorkClock
 from tests.unit.storagenode.fake_host import OWN, FakeHost, make_node, make_peers
 
 GROUPS = range(1, 11)
@@ -175,3 +177,12 @@ def test_each_answer_of_an_older_node_replaces_the_one_before(rig):
         assert rig.known.fits(old)
         assert rig.known.take(old)
         assert rig.known.report() == old
+
+
+@pytest.mark.parametrize(("cost_s", "turns"), [(0.3 * SLICE_S, 5), (SLICE_S / 100, 1)])
+def test_hot_keys_are_counted_in_time_slices(rig, monkeypatch, cost_s, turns):
+    clock = WorkClock()
+    monkeypatch.setattr(rig.node, "now", clock.now)
+    monkeypatch.setattr(reports, "hot_keys", clock.costing(cost_s, reports.hot_keys))
+    answer = clock.run(rig.reports.answer(control_pb2.NodeStatusRequest(hot_keys=3)))
+    assert (sorted(by_group(answer)), len(clock.spent_s)) == (list(GROUPS), turns)

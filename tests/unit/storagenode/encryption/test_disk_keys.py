@@ -13,14 +13,16 @@ from datamodel.items.stored_items import LockedRecord, pack_record
 from proto.wire.key_messages import KeyOrder, TableOrder
 from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.key_pairs import public_key
+from runtime.time_slice import SLICE_S
 from storagenode.data_directory import DamagedDirectory
 from storagenode.encryption.cipher import NODE_MARK
 from storagenode.encryption.disk_keys import DiskKeys, MasterKeyMissing
-from storagenode.encryption.engine import EncryptingEngine
+from storagenode.encryption.engine import TIMED_MUTATIONS, EncryptingEngine
 from storagenode.engines.engine import DATA, token_generations, token_key
 from storagenode.replicas.state_ranges import check_state_record
 from storagenode.transactions.transaction_state import token_record
 from tests.support.memory_engine import MemoryEngine
+from tests.support.turns import WorkClock
 
 OLD, NEW = MasterKey.from_text("old"), MasterKey.from_text("new")
 KEYED, OTHER = (DATA + table_range(table_id)[0] + b"item" for table_id in (300, 301))
@@ -249,3 +251,31 @@ def test_an_order_whose_caller_has_left_is_overtaken_by_no_later_one(disk, keys)
         assert keys.file.generation == 3
 
     asyncio.run(run())
+
+
+BULK = [(KEYED + b"%03d" % number, RECORD) for number in range(10 * TIMED_MUTATIONS)]
+
+
+@pytest.mark.parametrize(("cost_s", "turns"), [(0.6 * SLICE_S, 5), (SLICE_S / 100, 1)])
+def test_a_bulk_write_is_encrypted_in_time_slices(keys, cost_s, turns):
+    clock, engine = WorkClock(), EncryptingEngine(MemoryEngine(), keys.cipher)
+    keys.cipher.encrypt_all = clock.costing(cost_s, keys.cipher.encrypt_all)
+    clock.run(engine.write_bulk(BULK))
+    assert (list(engine.iterate(KEYED, OTHER)), len(clock.spent_s)) == (BULK, turns)
+
+
+def test_a_bulk_write_stores_nothing_under_a_key_that_was_replaced_between_its_slices(keys):
+    clock, stored = WorkClock(), MemoryEngine()
+    engine = EncryptingEngine(stored, keys.cipher)
+    keys.cipher.encrypt_all = clock.costing(SLICE_S, keys.cipher.encrypt_all)
+
+    async def scenario():
+        replace_keys = keys.cipher.set_keys, [b"n" * 32], {300: list(SECRETS)}, SECRETS, os.urandom
+        asyncio.get_running_loop().call_soon(*replace_keys)
+        await engine.write_bulk(BULK)
+
+    oldest = keys.cipher.encrypt(KEYED, RECORD)[:16]
+    clock.run(scenario())
+    newest = keys.cipher.encrypt(KEYED, RECORD)[:16]
+    assert newest != oldest
+    assert {value[:16] for _, value in stored.iterate(KEYED, OTHER)} == {newest}

@@ -97,7 +97,7 @@ def test_streams_and_indexes_get_the_same_with_and_without_sizes(old, new, view)
     images = [expected["dynamodb"].get(name, {}) for name in ("Keys", "NewImage", "OldImage")]
     assert expected["dynamodb"]["SizeBytes"] == sum(map(item_size, images))
     assert stream_record(sized, 7, 0, stream, "here") == expected
-    shown = fitting_records([bare, sized], 7, 0, stream, "here")
+    shown = list(fitting_records([bare, sized], 7, 0, stream, "here"))
     assert msgspec.json.encode(shown) == msgspec.json.encode([expected] * 2)
     actions, measured = (
         [each for each, _ in writes_of(record, [INDEX])[1]] for record in (sized, bare)

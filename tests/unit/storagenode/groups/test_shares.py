@@ -1,9 +1,13 @@
 """Gathering the entries of a shared group."""
 
+from types import SimpleNamespace
+from unittest.mock import Mock
+
 import pytest
 
 from proto.wire.group_messages import Arrival
 from raft.group import Outcome
+from runtime.time_slice import SLICE_S
 from storagenode.groups import formats, shares
 from storagenode.groups.shares import Shares
 from tests.support.partition import FakeEnvironment
@@ -115,7 +119,7 @@ def test_what_was_not_proposed_in_its_term_is_rejected():
 
 
 @pytest.mark.parametrize(
-    ("cost_s", "entries"), [(0.0049, [[1, 2, 3], [4]]), (0.0051, [[1, 2], [3, 4]])]
+    ("cost_s", "entries"), [(0.49 * SLICE_S, [[1, 2, 3], [4]]), (0.51 * SLICE_S, [[1, 2], [3, 4]])]
 )
 def test_an_entry_ends_with_its_time_and_the_next_follows(cost_s, entries):
     raft, environment = Raft(), FakeEnvironment()
@@ -133,8 +137,8 @@ def test_an_entry_ends_with_its_time_and_the_next_follows(cost_s, entries):
     assert partitions_of(raft) == entries
 
 
-@pytest.mark.parametrize(("waited_s", "count"), [(0.0, 2), (0.06, 6), (5.0, 10)])
-def test_partitions_that_were_left_over_get_more_time_after_a_long_wait(waited_s, count):
+@pytest.mark.parametrize(("waited_s", "count"), [(0.0, 1), (0.06, 6), (5.0, 10)])
+def test_partitions_that_were_left_over_get_more_time_after_two_long_waits(waited_s, count):
     raft, environment = Raft(), FakeEnvironment()
     gathering = Shares(raft, environment)
 
@@ -147,4 +151,25 @@ def test_partitions_that_were_left_over_get_more_time_after_a_long_wait(waited_s
     for _ in range(2):
         environment.time += waited_s
         gathering.on_writable()
-    assert [len(entry) for entry in partitions_of(raft)] == [2, count]
+    assert [len(entry) for entry in partitions_of(raft)] == [1, count]
+
+
+@pytest.mark.parametrize(
+    ("cost_s", "counts"), [(0.6 * SLICE_S, [2, 2, 2]), (SLICE_S / 1000, [900])]
+)
+def test_transactions_over_partitions_end_their_entry_by_the_clock(cost_s, counts):
+    raft, environment, entries = Raft(), FakeEnvironment(), []
+    gathering = Shares(raft, environment)
+    pending = Mock(size_bytes=1, is_abandoned=lambda now: False)
+    primary = SimpleNamespace(is_over=False, writes=SimpleNamespace(by_request_id={}))
+
+    def evaluate(joint, entry):
+        environment.time += cost_s
+        entries.append(entry)
+        return True
+
+    gathering.leading._try = evaluate
+    for _ in range(sum(counts)):
+        gathering.leading.take(primary, pending)
+    turns(raft, gathering)
+    assert [entries.count(each) for each in dict.fromkeys(entries)] == counts

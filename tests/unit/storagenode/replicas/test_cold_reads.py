@@ -142,6 +142,8 @@ def test_a_page_of_the_feed_leaves_the_loop_too():
     world.replica.on_feed(world.link, ReadFeed(1, 7, 0, 0, 0))
     assert not world.link.sent
     world.engine.finish()
+    world.environment.turn()
+    world.engine.finish()
     (page,) = world.link.take()
     assert [record.position for record in page.records] == list(range(1, len(NAMES) + 3))
     assert world.engine.loop_waits == readers.FIRST_ITEMS

@@ -5,6 +5,7 @@ import pytest
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES, TooLarge
 from proto.wire.messages import Get, GetEach, Page, Query, Unavailable, Value, Values
 from proto.wire.transaction_messages import GetTogether, Together
+from runtime.time_slice import SLICE_S
 from storagenode.replicas.reads.outlets import LINK_UNSENT_BYTES_MAX, POLL_S, WAIT_S, Outlets
 from tests.support.partition import FakeEnvironment, FakeLink, World, get, put
 
@@ -157,3 +158,16 @@ def test_pieces_of_a_page_are_the_page(world, reverse):
     assert b",".join(items) == whole.items
     assert scanned == whole.scanned == 10
     assert len(items) == 5
+
+
+@pytest.mark.parametrize(
+    ("cost_s", "counts"), [(0.6 * SLICE_S, [2, 2, 1]), (SLICE_S / 100, [5, 0, 0])]
+)
+def test_answers_that_have_waited_leave_in_time_slices(world, cost_s, counts):
+    for key in "bcdef":
+        get(world, key)
+    world.link.flush = lambda: setattr(world.environment, "time", world.environment.time + cost_s)
+    world.link.unsent_bytes = 0
+    for delay_s, count in zip((POLL_S, 0, 0), counts, strict=True):
+        world.environment.advance(delay_s)
+        assert len(world.link.take()) == count

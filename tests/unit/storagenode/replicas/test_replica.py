@@ -28,7 +28,7 @@ from proto.wire.messages import (
 )
 from raft.group import LogIndex, Role
 from storagenode.engines.engine import DATA
-from storagenode.replicas.leading.leadership import BATCH_REQUESTS_MAX, ENTRY_BYTES_EASY
+from storagenode.replicas.leading.leadership import ENTRY_BYTES_EASY
 from storagenode.replicas.leading.writing import QUEUE_REQUESTS_MAX
 from storagenode.replicas.log_entries import (
     WriteOutcome,
@@ -460,7 +460,7 @@ def test_the_queue_has_a_bound(world):
 
 def test_an_entry_has_a_bound_and_the_rest_follows(world):
     world.group.payload_bytes_max = 4096
-    count = BATCH_REQUESTS_MAX + 10
+    count = 500
     for number in range(count):
         world.write(put(f"b{number}", a={"S": "x" * 100}))
     world.environment.turn()

@@ -5,7 +5,9 @@ from itertools import pairwise
 import pytest
 
 from datamodel.items.stored_items import pack_record
+from proto.wire.feed_messages import ReadFeed
 from proto.wire.messages import Page, Query, Unavailable, Value
+from runtime.time_slice import SLICE_S
 from storagenode.engines.cold_reads import readers
 from storagenode.engines.engine import DATA
 from storagenode.replicas.reads import query_pages, scans
@@ -32,12 +34,13 @@ class CostlyEngine(SlowEngine):
 class Node(World):
     """A leader with many items, on a loop that is turned by hand."""
 
-    def __init__(self, item_bytes=10):
+    def __init__(self, item_bytes=10, *, feed=False):
         engine = CostlyEngine()
-        super().__init__(engine=engine, read_threads=engine)
+        super().__init__(engine=engine, read_threads=engine, feed=feed)
         self.environment.now = engine.now
         self.lead()
         self.replica._reads._scans = self.scans = scans.ScanRunner(self.environment)
+        self.replica._feed_requests._scans = self.scans
         self.written(put("b"))
         engine.write([(key, pack_record(body("k"), item_bytes, 1, 1)) for key in KEYS])
 
@@ -66,7 +69,7 @@ def test_long_pages_take_short_slices_with_idle_turns_between_them(part, monkeyp
     node.query(part=part)
     turns = node.finish()
     slices = [number for number, took in enumerate(turns) if took]
-    assert max(turns) < 2 * scans.SLICE_S
+    assert max(turns) < 2 * scans.STEP_S
     assert {later - earlier for earlier, later in pairwise(slices)} == {scans.TURNS_BETWEEN}
     assert [page.count for page in node.link.take()] == [ITEMS, ITEMS]
 
@@ -75,7 +78,8 @@ def test_a_get_a_small_query_and_a_put_that_arrive_during_a_slice_pass_before_th
     node = Node()
     for _ in range(8):
         node.query()
-    node.turn()
+    while node.scans._new.tables:
+        node.turn()
     node.turn()
     while not node.turn():
         pass
@@ -105,14 +109,14 @@ def test_a_slice_has_a_limit_however_long_it_has_waited():
     node = Node()
     node.query()
     node.engine.time += 1
-    assert scans.SLICE_S_MAX <= node.turn() < scans.SLICE_S_MAX + 2 * scans.SLICE_S
+    assert scans.LONG_SLICE_S <= node.turn() < scans.LONG_SLICE_S + 2 * scans.STEP_S
 
 
 def test_a_flood_of_small_queries_is_spread_over_turns_in_its_order():
     node = Node()
     began = node.engine.time
     numbers = [node.query(limit=20) for _ in range(50)]
-    assert max(node.engine.time - began, *node.finish()) < scans.FIRST_STEPS_S + scans.SLICE_S
+    assert max(node.engine.time - began, *node.finish()) < SLICE_S + scans.STEP_S
     assert [page.id for page in node.link.take()] == numbers
 
 
@@ -132,7 +136,7 @@ def test_a_costly_page_takes_smaller_steps_and_larger_ones_when_it_gets_cheap():
     node.engine.item_s = 0.0004
     node.query()
     slices = [took for _ in range(20 * scans.TURNS_BETWEEN) if (took := node.turn())]
-    assert max(slices[5:]) <= 3 * scans.SLICE_S
+    assert max(slices[5:]) <= 3 * scans.STEP_S
     node.engine.item_s = 0.000001
     assert sum(map(bool, node.finish())) < 10
 
@@ -209,3 +213,25 @@ def test_a_scan_of_cached_items_returns_to_the_loop(monkeypatch):
     monkeypatch.setattr(readers, "WARM_AFTER", readers.FULL_STEP_READS)
     node = cold_node(1)
     assert (node.engine.jobs, node.link.take()[0].count) == ([], ITEMS)
+
+
+@pytest.mark.parametrize(
+    ("record_s", "is_sliced"), [(SLICE_S / 100, True), (SLICE_S / 10_000, False)]
+)
+def test_a_page_of_the_feed_takes_slices_and_still_ends_at_its_limit(record_s, is_sliced):
+    node = Node(feed=True)
+    for number in range(7):
+        node.written(*(put(f"c{number}-{each}") for each in range(100)))
+    node.engine.item_s, began = record_s, node.engine.time
+    node.replica.on_feed(node.link, ReadFeed(1, 7, 0, 600, 0))
+    assert bool(node.link.sent) is not is_sliced
+    assert max(node.engine.time - began, *node.finish()) < SLICE_S
+    assert [record.position for record in node.link.take()[0].records] == list(range(1, 601))
+
+
+def test_a_page_of_the_feed_that_finds_no_place_is_refused_for_now(monkeypatch):
+    monkeypatch.setattr(scans, "PAGES_MAX", 1)
+    node = Node(feed=True)
+    node.query()
+    node.replica.on_feed(node.link, ReadFeed(99, 7, 0, 0, 0))
+    assert node.link.take() == [Unavailable(99, "too many pages in the making")]

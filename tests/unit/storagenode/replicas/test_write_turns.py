@@ -1,20 +1,25 @@
 """A bulk load leaves room for other tables: in entries, in the engine's budget, and in the turns of the loop."""
 
+from unittest.mock import patch
+
 import pytest
 from msgspec.structs import replace
 
 from proto.wire.messages import Write, Written
 from raft.group import GroupId
+from runtime.time_slice import SLICE_S
 from storagenode.replicas.apply_round import OVERDRAFT_BYTES, TURN_BYTES
-from storagenode.replicas.leading.leadership import BATCH_REQUESTS_MAX
 from storagenode.replicas.log_entries import decode_entry
 from storagenode.replicas.write_turns import (
     COMPANY_S,
     POLL_S,
-    SHORT_ENTRY_DIVISOR,
+    SHORT_ENTRY_BYTES,
     STALLED_BYTES_MAX,
 )
 from tests.support.partition import World, fresh_state, put
+
+THIRD = "x" * (SHORT_ENTRY_BYTES // 3 - 500)
+"""A short entry has room for three items with this text."""
 
 
 class TwoTables(World):
@@ -47,6 +52,17 @@ class TwoTables(World):
             self.environment.turn()
         return [len(decode_entry(payload).outcomes) for _, _, payload in self.group.log[before:]]
 
+    def charge_writes(self, cost_s):
+        """Let the evaluation of each write take this long."""
+        evaluator = self.replica.leadership.evaluator
+        evaluate = type(evaluator).evaluate
+
+        def costly(*arguments):
+            self.environment.time += cost_s
+            return evaluate(*arguments)
+
+        return patch.object(type(evaluator), "evaluate", costly)
+
     def use_up_budget(self):
         self.engine.budget._stop = 0
 
@@ -63,16 +79,15 @@ def world():
 def test_the_history_shortens_no_entries(world):
     world.context.write_turns.find_history = lambda: 301
     assert [type(each) for each in world.put_beside()] == [Written]
-    assert world.load(BATCH_REQUESTS_MAX) == [BATCH_REQUESTS_MAX]
+    assert world.load(9, THIRD) == [9]
 
 
 def test_entries_are_short_only_while_another_table_writes(world):
-    assert world.load(BATCH_REQUESTS_MAX) == [BATCH_REQUESTS_MAX]
+    assert world.load(9, THIRD) == [9]
     world.put_beside()
-    short = BATCH_REQUESTS_MAX // SHORT_ENTRY_DIVISOR
-    assert world.load(BATCH_REQUESTS_MAX) == [short] * SHORT_ENTRY_DIVISOR
+    assert world.load(9, THIRD) == [3, 3, 3]
     world.environment.advance(COMPANY_S + 1)
-    assert world.load(BATCH_REQUESTS_MAX) == [BATCH_REQUESTS_MAX]
+    assert world.load(9, THIRD) == [9]
 
 
 def test_a_load_waits_for_the_engine_before_the_log_and_another_table_does_not(world):
@@ -109,3 +124,44 @@ def test_a_follower_applies_its_backlog_over_several_turns(world):
     assert not apply_round.may_apply(7, False)
     assert len(wakes) == 1
     assert apply_round.may_apply(8, False), "another group has its own turn"
+
+
+@pytest.mark.parametrize(
+    ("cost_s", "entries"),
+    [(0.6 * SLICE_S, [2, 2, 2]), (9 * SLICE_S, [1, 1]), (SLICE_S / 1000, [900])],
+)
+def test_an_entry_ends_by_the_clock(world, cost_s, entries):
+    with world.charge_writes(cost_s):
+        assert world.load(sum(entries))[: len(entries)] == entries
+
+
+def test_entries_grow_where_each_waits_for_a_slow_disk(world):
+    before = len(world.group.log)
+    with world.charge_writes(0.51 * SLICE_S):
+        for number in range(50):
+            world.write(put(f"b{number}"))
+        for _ in range(4):
+            world.environment.turn()
+            world.environment.time += 10 * SLICE_S
+            world.group.commit()
+    counts = [len(decode_entry(payload).outcomes) for _, _, payload in world.group.log[before:]]
+    assert counts[:4] == [2, 2, 10, 10]
+
+
+def test_followers_share_a_slice_for_their_entries_and_a_leader_applies_all(world):
+    apply_round, wakes = world.round, []
+    apply_round.go_on_soon = lambda: wakes.append(None)
+
+    def applied(group, cost_s, is_leader=False):
+        for count in range(500):
+            if not apply_round.may_apply(group, is_leader):
+                return count
+            world.environment.time += cost_s
+        return 500
+
+    assert (applied(7, SLICE_S / 1000), wakes) == (500, [])
+    apply_round.flush()
+    assert [applied(group, 0.6 * SLICE_S) for group in (7, 8)] == [2, 1]
+    assert (applied(9, SLICE_S, is_leader=True), len(wakes)) == (500, 2)
+    apply_round.flush()
+    assert applied(8, 0.6 * SLICE_S) == 2

@@ -1,11 +1,12 @@
-"""The part of each turn of the loop that one kind of work may take."""
+"""Spreads many small pieces of one kind of work over the turns of the loop, a time slice in each."""
 
 from collections.abc import Callable, Sized
 
 from raft.group import Environment
+from runtime.time_slice import SLICE_S
 
 
-class TimeSlice:
+class SlicedQueue:
     """Counts the time of work that is done at once, and resumes the work that had to wait in later turns.
 
     To learn of a new turn costs a callback. So light turns add up until they have taken half of the slice, and
@@ -47,12 +48,12 @@ class TimeSlice:
 
 
 class SlicedCalls:
-    """Calls functions within a `TimeSlice`, in their order."""
+    """Calls functions within a `SlicedQueue`, in their order."""
 
-    def __init__(self, environment: Environment, length_s: float) -> None:
+    def __init__(self, environment: Environment) -> None:
         self._now = environment.now
         self._waiting: dict[Callable[[], None], None] = {}
-        self._slice = TimeSlice(environment, length_s, self._waiting, self._resume)
+        self._slice = SlicedQueue(environment, SLICE_S, self._waiting, self._resume)
 
     def call(self, function: Callable[[], None]) -> None:
         """Call a function now, or in a later turn. One that waits already keeps its place, and is called once."""
