@@ -22,6 +22,7 @@ from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
+from runtime.settings.setting import ADMIN
 from runtime.time_slice import TimeSlice
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.engine import WouldBlock
@@ -57,6 +58,8 @@ BATCH_READ_BYTES_MAX: Final = 2 << 20
 """Bytes of old items after which a batch ends: deleting a large item makes a small entry, but reads much."""
 ENTRY_BYTES_EASY: Final = 1 << 20
 """Bytes gathered for one entry, unless a single write has more: other work gets its turn between two entries."""
+JOB_ENTRY_S: Final = 0.01
+"""How long a job's writes are evaluated for one entry while no client waits. Each entry costs a sync."""
 
 _RC2_ENTRY_BYTES_MAX: Final = (8 << 20) - (9 << 10)
 """A leader of 1.0.0rc2 could not commit, index or replace what takes a larger entry."""
@@ -269,7 +272,11 @@ class Leadership:
             return True
         has_company = turns.has_company(table_id, now)
         if self._engine_budget.is_open:
-            self._take_writes(now, SHORT_ENTRY_BYTES if has_company else ENTRY_BYTES_EASY)
+            is_of_job = not queue[0].kind.is_of_client or queue[0].link.peer.role == ADMIN
+            if is_of_job and not self._engine_budget.jobs.gives_way:
+                self._take_writes(now, ENTRY_BYTES_EASY, JOB_ENTRY_S)
+            else:
+                self._take_writes(now, SHORT_ENTRY_BYTES if has_company else ENTRY_BYTES_EASY)
             return True
         left = turns.stalled_bytes_left(table_id, self._engine_budget)
         if left > 0:
@@ -313,8 +320,8 @@ class Leadership:
                 return False
         return True
 
-    def _take_writes(self, now: float, bytes_easy: int) -> None:
-        """Move writes from the queue into the entry, until it has `bytes_easy` or the time slice is over."""
+    def _take_writes(self, now: float, bytes_easy: int, least_s: float = 0.0) -> None:
+        """Move queued writes into the entry until it has `bytes_easy`, or both the slice and `least_s` are over."""
         draft, writes = self.draft, self.writes
         if draft.split is not None:
             return
@@ -322,7 +329,9 @@ class Leadership:
         reserve = max(draft.budget - bytes_easy, 0)  # for the first write alone
         evaluator, held, is_first = self.evaluator, self.held, True
         read_max = evaluator.read_bytes + BATCH_READ_BYTES_MAX
-        while queue and evaluator.read_bytes < read_max and (is_first or not self._slice.is_over()):
+        while queue and evaluator.read_bytes < read_max:
+            if not is_first and self._slice.is_over() and self._environment.now() >= now + least_s:
+                return
             pending, is_first = queue[0], False
             if (held.writes or pending.old_items) and held.must_wait(pending):
                 held.hold(queue.popleft())

@@ -7,8 +7,10 @@ from msgspec.structs import replace
 
 from proto.wire.messages import Write, Written
 from raft.group import GroupId
+from runtime.jobs.scheduler import Scheduler
 from runtime.time_slice import SLICE_S
 from storagenode.replicas.apply_round import OVERDRAFT_BYTES, TURN_BYTES
+from storagenode.replicas.leading.leadership import JOB_ENTRY_S
 from storagenode.replicas.log_entries import decode_entry
 from storagenode.replicas.write_turns import (
     COMPANY_S,
@@ -16,7 +18,7 @@ from storagenode.replicas.write_turns import (
     SHORT_ENTRY_BYTES,
     STALLED_BYTES_MAX,
 )
-from tests.support.partition import World, fresh_state, put
+from tests.support.partition import FakeLink, World, fresh_state, put
 
 THIRD = "x" * (SHORT_ENTRY_BYTES // 3 - 500)
 """A short entry has room for three items with this text."""
@@ -88,6 +90,26 @@ def test_entries_are_short_only_while_another_table_writes(world):
     assert world.load(9, THIRD) == [3, 3, 3]
     world.environment.advance(COMPANY_S + 1)
     assert world.load(9, THIRD) == [9]
+
+
+@pytest.mark.parametrize(("has_clients", "entries"), [(False, [9]), (True, [3, 3, 3])])
+def test_another_table_shortens_a_jobs_entries_only_beside_clients(world, has_clients, entries):
+    jobs = world.engine.budget.jobs = Scheduler(world.environment)
+    if has_clients:
+        jobs.give_way()
+    world.put_beside()
+    world.link = FakeLink("admin")
+    assert world.load(9, THIRD) == entries
+
+
+@pytest.mark.parametrize(("has_clients", "longest"), [(False, 5), (True, 1)])
+def test_without_clients_a_jobs_entry_outlasts_the_time_slice(world, has_clients, longest):
+    jobs = world.engine.budget.jobs = Scheduler(world.environment)
+    if has_clients:
+        jobs.give_way()
+    world.link = FakeLink("admin")
+    with world.charge_writes(JOB_ENTRY_S / 4.5):
+        assert world.load(8)[0] == longest
 
 
 def test_a_load_waits_for_the_engine_before_the_log_and_another_table_does_not(world):
