@@ -44,7 +44,7 @@ from raft.replica import INBOX_MAX, Replica
 from raft.timers import ReplicaTimers
 from raft.timing import STALL_S, RaftTiming
 from raft.wire import Ack, Append, BadBatch, Entry, Message, decode_batch, encode_batch
-from runtime.time_slice import TimeSlice
+from runtime.time_slice import ENTRY_SLICES, TimeSlice
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +118,7 @@ class Turns:
         self._is_turn_scheduled = False
         self._is_in_turn = False
         self._blocked_writers: dict[Replica, None] = {}
-        self._proposing = TimeSlice(environment.now)
+        self._proposing = TimeSlice(environment.now, ENTRY_SLICES)
         self._outgoing: dict[NodeId, list[Message]] = {}
         self._bulk_bytes: dict[NodeId, int] = {}
         self._awake_at = NEVER  # when a timer last showed that the process runs

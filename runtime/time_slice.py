@@ -13,6 +13,8 @@ from weakref import WeakValueDictionary
 
 SLICE_S: Final = 0.001
 """How long one kind of work may compute in a turn of the loop. The piece that is under way then is finished."""
+ENTRY_SLICES: Final = 3
+"""The slices for evaluating one log entry. Each entry costs every replica a sync, so short ones waste capacity."""
 SLICE_S_MAX: Final = 0.05
 """The longest slice of work that a slow disk or a busy loop keeps waiting (`TimeSlice.renew`)."""
 
@@ -20,11 +22,12 @@ SLICE_S_MAX: Final = 0.05
 class TimeSlice:
     """The time that a piece of long work has until it must let the loop go on. It begins when it is made."""
 
-    __slots__ = ("_ends_at", "_now", "_waited_s")
+    __slots__ = ("_ends_at", "_now", "_slices", "_waited_s")
 
     def __init__(self, now: Callable[[], float], slices: int = 1) -> None:
-        """Begin a slice, which is as long as `slices` usual ones; `now` gives monotonic seconds."""
+        """Begin a slice. It and its renewals are as long as `slices` usual ones; `now` gives monotonic seconds."""
         self._now = now
+        self._slices = slices
         self._ends_at = now() + slices * SLICE_S
         self._waited_s = 0.0
 
@@ -40,7 +43,8 @@ class TimeSlice:
         """
         now = self._now()
         before_s, self._waited_s = self._waited_s, now - max(waiting_since, self._ends_at)
-        self._ends_at = now + max(SLICE_S, min(before_s / 2, self._waited_s / 2, SLICE_S_MAX))
+        earned_s = min(before_s / 2, self._waited_s / 2, SLICE_S_MAX)
+        self._ends_at = now + max(self._slices * SLICE_S, earned_s)
 
     async def give_way(self) -> None:
         """Go on at once while there is time left, and otherwise in the next slice."""

@@ -21,7 +21,7 @@ from proto.wire.messages import ActionResult, OutcomeUnknown, Reason, Refused, W
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY, QUEUE_FULL, QUEUE_OLD
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import Environment, Group, LogIndex, Outcome
-from runtime.time_slice import TimeSlice
+from runtime.time_slice import ENTRY_SLICES, TimeSlice
 from storagenode.engines.engine import WouldBlock
 from storagenode.replicas.evaluation import NO_FAILURE, Effect, Refusal
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
@@ -94,7 +94,7 @@ class SharedLeading:
             call_next: Calls a function once, in its turn, when the group takes shares.
         """
         self.leaderships: dict[int, Leadership] = {}
-        self.time_slice = TimeSlice(environment.now)
+        self.time_slice = TimeSlice(environment.now, ENTRY_SLICES)
         self._now = environment.now
         self._call_next = call_next
         self._queue: deque[_Joint] = deque()

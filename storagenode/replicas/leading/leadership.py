@@ -23,7 +23,7 @@ from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
 from runtime.settings.setting import ADMIN
-from runtime.time_slice import TimeSlice
+from runtime.time_slice import ENTRY_SLICES, TimeSlice
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.engine import WouldBlock
 from storagenode.feed.change_cache import ChangeCache
@@ -125,7 +125,11 @@ class Leadership:
         self._confirm_replica = confirm
         self._engine_budget = context.engine.budget
         self._turns = context.write_turns
-        self._slice = TimeSlice(context.environment.now) if shared is None else shared.time_slice
+        self._slice = (
+            TimeSlice(context.environment.now, ENTRY_SLICES)
+            if shared is None
+            else shared.time_slice
+        )
         self._is_scheduled = self._is_stalled = False
         self.draft = draft = Draft(owner)
         self._overlay: Overlay = {}

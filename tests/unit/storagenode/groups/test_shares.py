@@ -7,10 +7,12 @@ import pytest
 
 from proto.wire.group_messages import Arrival
 from raft.group import Outcome
-from runtime.time_slice import SLICE_S
+from runtime.time_slice import ENTRY_SLICES, SLICE_S
 from storagenode.groups import formats, shares
 from storagenode.groups.shares import Shares
 from tests.support.partition import FakeEnvironment
+
+ENTRY_S = ENTRY_SLICES * SLICE_S
 
 
 class Raft:
@@ -119,7 +121,7 @@ def test_what_was_not_proposed_in_its_term_is_rejected():
 
 
 @pytest.mark.parametrize(
-    ("cost_s", "entries"), [(0.49 * SLICE_S, [[1, 2, 3], [4]]), (0.51 * SLICE_S, [[1, 2], [3, 4]])]
+    ("cost_s", "entries"), [(0.49 * ENTRY_S, [[1, 2, 3], [4]]), (0.51 * ENTRY_S, [[1, 2], [3, 4]])]
 )
 def test_an_entry_ends_with_its_time_and_the_next_follows(cost_s, entries):
     raft, environment = Raft(), FakeEnvironment()
@@ -155,7 +157,7 @@ def test_partitions_that_were_left_over_get_more_time_after_two_long_waits(waite
 
 
 @pytest.mark.parametrize(
-    ("cost_s", "counts"), [(0.6 * SLICE_S, [2, 2, 2]), (SLICE_S / 1000, [900])]
+    ("cost_s", "counts"), [(0.6 * ENTRY_S, [2, 2, 2]), (ENTRY_S / 1000, [900])]
 )
 def test_transactions_over_partitions_end_their_entry_by_the_clock(cost_s, counts):
     raft, environment, entries = Raft(), FakeEnvironment(), []

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from proto.wire.messages import Write, Written
 from raft.group import GroupId
 from runtime.jobs.scheduler import Scheduler
-from runtime.time_slice import SLICE_S
+from runtime.time_slice import ENTRY_SLICES, SLICE_S
 from storagenode.replicas.apply_round import OVERDRAFT_BYTES, TURN_BYTES
 from storagenode.replicas.leading.leadership import JOB_ENTRY_S
 from storagenode.replicas.log_entries import decode_entry
@@ -20,6 +20,7 @@ from storagenode.replicas.write_turns import (
 )
 from tests.support.partition import FakeLink, World, fresh_state, put
 
+ENTRY_S = ENTRY_SLICES * SLICE_S
 THIRD = "x" * (SHORT_ENTRY_BYTES // 3 - 500)
 """A short entry has room for three items with this text."""
 
@@ -102,7 +103,7 @@ def test_another_table_shortens_a_jobs_entries_only_beside_clients(world, has_cl
     assert world.load(9, THIRD) == entries
 
 
-@pytest.mark.parametrize(("has_clients", "longest"), [(False, 5), (True, 1)])
+@pytest.mark.parametrize(("has_clients", "longest"), [(False, 5), (True, 2)])
 def test_without_clients_a_jobs_entry_outlasts_the_time_slice(world, has_clients, longest):
     jobs = world.engine.budget.jobs = Scheduler(world.environment)
     if has_clients:
@@ -150,7 +151,7 @@ def test_a_follower_applies_its_backlog_over_several_turns(world):
 
 @pytest.mark.parametrize(
     ("cost_s", "entries"),
-    [(0.6 * SLICE_S, [2, 2, 2]), (9 * SLICE_S, [1, 1]), (SLICE_S / 1000, [900])],
+    [(0.6 * ENTRY_S, [2, 2, 2]), (9 * ENTRY_S, [1, 1]), (ENTRY_S / 1000, [900])],
 )
 def test_an_entry_ends_by_the_clock(world, cost_s, entries):
     with world.charge_writes(cost_s):
@@ -159,12 +160,12 @@ def test_an_entry_ends_by_the_clock(world, cost_s, entries):
 
 def test_entries_grow_where_each_waits_for_a_slow_disk(world):
     before = len(world.group.log)
-    with world.charge_writes(0.51 * SLICE_S):
+    with world.charge_writes(0.51 * ENTRY_S):
         for number in range(50):
             world.write(put(f"b{number}"))
         for _ in range(4):
             world.environment.turn()
-            world.environment.time += 10 * SLICE_S
+            world.environment.time += 10 * ENTRY_S
             world.group.commit()
     counts = [len(decode_entry(payload).outcomes) for _, _, payload in world.group.log[before:]]
     assert counts[:4] == [2, 2, 10, 10]
