@@ -34,7 +34,7 @@ class Busy(Rig):
         self.handled = []
         self.requests._answer = self._work
 
-    def _work(self, link, message):
+    def _work(self, link, message, _is_due):
         self.environment.time += 1.01 * backlog.SLICES * SLICE_S / PER_SLICE
         self.handled.append(message)
 

@@ -155,7 +155,11 @@ class Sending:
         replicas = tuple(TableReplica(name, "ACTIVE") for name in NAMES[1:])
         replication = with_member(Replication("id", HERE, replicas), HERE, Member(4, State.ACTIVE))
         self.table = SimpleNamespace(
-            name="t", key_refusal="", key_schema=KeySchema("pk", "S"), replication=replication
+            name="t",
+            key_refusal="",
+            key_schema=KeySchema("pk", "S"),
+            replication=replication,
+            erasing=(),
         )
         view = SimpleNamespace(tables_by_id={TABLE: self.table}, settings={}, nodes={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")

@@ -101,7 +101,7 @@ class Link:
         replication = with_member(replication, "here", Member(1, State.ACTIVE))
         schema = SimpleNamespace(secret=b"")
         table = SimpleNamespace(
-            name="t", key_refusal="", replication=replication, key_schema=schema
+            name="t", key_refusal="", replication=replication, key_schema=schema, erasing=()
         )
         view = SimpleNamespace(tables_by_id={1: table}, settings={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
