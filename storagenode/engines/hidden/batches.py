@@ -98,6 +98,11 @@ class Ledger:
         self.counts[bucket] = before + weight
         return before % INSPECTED_EVERY + weight >= INSPECTED_EVERY
 
+    def hasten(self, bucket: bytes, weight: int) -> None:
+        """Have a bucket inspected after writes of this weight, at the latest."""
+        before = self.counts.get(bucket, 0)
+        self.counts[bucket] = before + max(INSPECTED_EVERY - before % INSPECTED_EVERY - weight, 0)
+
 
 class _Bucket(NamedTuple):
     """A bucket under inspection.
@@ -372,6 +377,8 @@ class Batch:
                 return
             self._crowded = bucket
         self._write(bucket, changes, live)
+        if neighbour and is_shrinking:
+            self._ledger.hasten(name, DELETION_WEIGHT * max(weight + 1 - THIN, 1))
         if low != entry.low:
             draft.replace(bucket.label, [low], [bucket.label])
 
@@ -423,7 +430,7 @@ class Batch:
     ) -> bool:
         """Divide a bucket if it is full, and relabel it if it is littered. Returns False for want of labels."""
         weight = _total_weight(live.values())
-        cuts, trend = [], 1
+        cuts, trend = list[int](), 1
         if weight >= FULL and len(keys) > 1:
             is_old = [tail in bucket.old for _, tail in keys]
             cuts, trend = _cuts(is_old, max(len(keys) * FILL // weight, 1))

@@ -1,4 +1,4 @@
-"""What LevelDB holds of hidden keys. These bytes are stored: docs/understand/formats.md has them too.
+"""What LevelDB holds of hidden keys. These bytes are stored: docs/understand/hidden-keys.md explains them.
 
     B f generation · chunk u16                      a part of the filter of heads that have a directory
     B m kind · keyspace                             the size of that keyspace's heads, u8

@@ -16,7 +16,7 @@ from hashlib import md5
 from typing import Final, NamedTuple
 
 from datamodel.items.key_encoding import DIGEST_SIZE, HASH_SIZE, KEYSPACE_SIZE
-from storagenode.engines.engine import DATA, EXPIRY, TOKENS, TOMBSTONES, Mutation
+from storagenode.engines.engine import DATA, EXPIRY, FEED, TOKENS, TOMBSTONES, Mutation
 from storagenode.engines.hidden.formats import HEAD_SIZES
 from storagenode.engines.range_cache import behind
 
@@ -65,8 +65,9 @@ class Heads:
         """Create from the records under `HEAD_SIZES`."""
         self.sizes = {key[len(HEAD_SIZES) :]: size[0] for key, size in records}
         self.kinds = bytes(sorted(BY_KEYSPACE + b"".join(FIXED_SIZES)))
-        known = (FIXED_SIZES | self.sizes).items()
-        self.zones = sorted(Zone(zone, behind(zone), size) for zone, size in known if size)
+        known = ({FEED: 0} | FIXED_SIZES | self.sizes).items()
+        self._by_start = {zone: Zone(zone, behind(zone), size) for zone, size in known}
+        self.zones = sorted(zone for zone in self._by_start.values() if zone.size)
 
     def size_of(self, key: bytes) -> int | None:
         """Return the size of a key's head: 0 if it is never hidden, and None if its keyspace has not begun."""
@@ -76,12 +77,18 @@ class Heads:
             return None
         return FIXED_SIZES.get(key[:1], 0)
 
+    def zone_around(self, start: bytes, end: bytes) -> Zone | None:
+        """Return the zone that holds all of a range, if there is one. Its size may be 0."""
+        zone = self._by_start.get(start[:ZONE_SIZE]) or self._by_start.get(start[:1])
+        return zone if zone is not None and start < end <= zone.end else None
+
     def begin(self, key: bytes) -> Mutation:
         """Begin a keyspace with its first key. The result must be written before or with that key."""
         zone, size = key[:ZONE_SIZE], head_size_of(key)
+        self._by_start[zone] = Zone(zone, behind(zone), size)
         if size:
             zones = self.zones.copy()  # threads read the old list
-            insort(zones, Zone(zone, behind(zone), size))
+            insort(zones, self._by_start[zone])
             self.zones = zones
         self.sizes[zone] = size
         return HEAD_SIZES + zone, bytes([size])

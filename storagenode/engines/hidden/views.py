@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from storagenode.engines.engine import Cursor, Range, Taken
+from storagenode.engines.engine import Cursor, Taken
 from storagenode.engines.hidden.cursors import BucketCursor
 from storagenode.engines.hidden.directories import Generation, Read
 from storagenode.engines.hidden.heads import Heads
@@ -67,20 +67,9 @@ class HiddenSnapshot(PlainView):
         """Return the key under which LevelDB has a true key."""
         return self._state.place(key, self._state.level.get)
 
-    def bucket_ranges(self, start: bytes, end: bytes) -> list[Range]:
-        """Return the ranges of LevelDB that hold a range of true keys, to the nearest bucket."""
-        state, ranges = self._state, dict[Generation | None, Range]()
-        for low, high, zone, generation in state.parts(start, end):
-            stored = [low, high]
-            if generation is not None and zone is not None:
-                stored = [
-                    generation.records + key
-                    if key in zone[:2]
-                    else generation.bucket(key, zone.size, state.level.get, state.epoch)
-                    for key in stored
-                ]
-            ranges[generation] = ranges.get(generation, stored)[0], stored[1]
-        return list(ranges.values())
+    def bucket(self, generation: Generation, key: bytes, size: int) -> bytes:
+        """Return the bucket of a key under a generation."""
+        return generation.bucket(key, size, self._state.level.get, self._state.epoch)
 
     def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[bytes]:
         """Iterate over a range."""
