@@ -75,6 +75,49 @@ def query(limit: int, view: View, run: Run) -> Iterator[None]:
     yield from _in_groups(run, table, groups, lambda each: run.store.query(table, each, view), view)
 
 
+def query_anywhere(limit: int, run: Run) -> Iterator[None]:
+    """Read so many items from random places of a table that is one collection."""
+    table = run.store.table(run.items, run.count)
+    limit = min(limit, table.count)
+    groups = [range(each, each + limit) for each in table.shuffled if each + limit <= table.count]
+    yield from _in_groups(run, table, groups, lambda each: run.store.query(table, each, View.WHOLE))
+
+
+def get_once(run: Run) -> Iterator[None]:
+    """Get other items in each turn, so that no cache has them from an earlier one."""
+    store, table = run.store, run.store.table(run.items, run.count, use="written")
+    numbers = cycle(reversed(table.shuffled))
+    yield
+    for _ in range(run.turns):
+        wanted = list(islice(numbers, run.amount))
+        requests = [store.get(table, [each]) for each in wanted]
+        with run.meter.turn(len(wanted)):
+            answers = store.ask(requests)
+        for number, answer in zip(wanted, answers, strict=True):
+            _check(run, table, View.WHOLE, [number], [answer])
+        yield
+
+
+def insert(operation: str, group: int, run: Run) -> Iterator[None]:
+    """Put new items in random order, so many in a request, into a table that was filled in random order."""
+    store, table = run.store, run.store.new_table(run.items, 0)
+    table.count = run.count + run.amount * run.turns
+    for some in in_groups(in_groups(table.advance(run.count), 25), 200):
+        store.ask([store.batch_write(table, each) for each in some], 8)
+    yield
+    for turn in range(run.turns):
+        groups = in_groups(table.advance(run.amount), group)
+        requests = [getattr(store, operation)(table, each) for each in groups]
+        run.meter.begin(run.amount)
+        store.ask(requests)
+        if turn < run.turns - 1:
+            yield
+    run.meter.settle()
+    run.meter.end()
+    yield
+    store.check_table(table)
+
+
 def query_index(run: Run) -> Iterator[None]:
     table = run.store.table(run.items, run.count, Has.INDEXES, use="written")
     groups = in_groups(table.shuffled, 1)

@@ -80,13 +80,24 @@ def typed(value: Any) -> dict[str, Any]:
     return {"NULL": True}
 
 
+class Has(Flag):
+    """What a table has beside its items."""
+
+    NOTHING = 0
+    INDEXES = auto()
+    STREAM = auto()
+    RECOVERY = auto()
+    NO_SORT_KEY = auto()
+    PLAIN_KEYS = auto()
+
+
 class Items:
     """Numbered items of one shape and size. A new version of an item has other keys in both indexes."""
 
-    def __init__(self, shape: str, size: int) -> None:
-        self._shape, self.size = shape, size
-        self.collection = max(1, min(200, 800_000 // size))
-        """The items under one partition key. They fit into one page."""
+    def __init__(self, shape: str, size: int, collection: int = 0, keys: Has = Has.NOTHING) -> None:
+        self._shape, self.size, self.keys = shape, size, keys
+        self.collection = collection or max(1, min(200, 800_000 // size))
+        """The items under one partition key. Unless it is given, they fit into one page."""
 
     @cached_property
     def _bodies(self) -> list[tuple[Item, Item]]:
@@ -97,9 +108,11 @@ class Items:
 
     def key(self, number: int) -> Item:
         collection, sk = divmod(number, self.collection)
-        return {"pk": f"c{collection:06}", "sk": sk}
+        return {"pk": f"c{collection:06}"} | ({} if Has.NO_SORT_KEY in self.keys else {"sk": sk})
 
     def number_of(self, item: Item, *, is_typed: bool) -> int:
+        if Has.NO_SORT_KEY in self.keys:
+            return int((item["pk"]["S"] if is_typed else item["pk"])[1:])
         pk, sk = (item["pk"]["S"], item["sk"]["N"]) if is_typed else (item["pk"], item["sk"])
         return int(pk[1:]) * self.collection + int(sk)
 
@@ -126,15 +139,6 @@ class View(Enum):
     FILTER = auto()
     PROJECTION = auto()
     COUNT = auto()
-
-
-class Has(Flag):
-    """What a table has beside its items."""
-
-    NOTHING = 0
-    INDEXES = auto()
-    STREAM = auto()
-    RECOVERY = auto()
 
 
 @dataclass

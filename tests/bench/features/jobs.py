@@ -191,10 +191,9 @@ def bulk_put(run: Run) -> None:
     store.check_table(target)
 
 
-@repeated
-def backfill(run: Run) -> None:
+def _backfill(within: str, run: Run) -> None:
     store, index = run.store, run.store.tables.new_name()
-    table = store.table(run.items, run.count, use="backfilled")
+    table = store.table(run.items, run.count, use=f"backfilled{within}")
 
     def is_active() -> bool:
         indexes = store.call("DescribeTable", TableName=table.name)["Table"][
@@ -205,11 +204,21 @@ def backfill(run: Run) -> None:
     with _measured(run, table.count):
         store.call(
             "UpdateTable", TableName=table.name,
-            AttributeDefinitions=[{"AttributeName": "a", "AttributeType": "S"}],
-            GlobalSecondaryIndexUpdates=[{"Create": global_index("a", index)}],
+            AttributeDefinitions=[{"AttributeName": each, "AttributeType": "S"} for each in ("a", within) if each],
+            GlobalSecondaryIndexUpdates=[{"Create": global_index("a", index, within)}],
         )  # fmt: skip
         wait_until(is_active, WAITING_S_MAX, "an active index")
     store.check_table(table, index)
+
+
+@repeated
+def backfill(run: Run) -> None:
+    _backfill("", run)
+
+
+@repeated
+def backfill_with_sort_key(run: Run) -> None:
+    _backfill("kind", run)
 
 
 @repeated

@@ -6,7 +6,7 @@ import sys
 import time
 import uuid
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -34,10 +34,19 @@ _ENVIRONMENT = {
     "AWS_SECRET_ACCESS_KEY": CREDENTIALS["aws_secret_access_key"],
     "PATH": os.defpath,
 }
+_WITHOUT_SECRETS = """
+import runpy, sys
+from router.tables import management
+management.new_secret = lambda *_, **__: b""
+del sys.argv[: sys.argv.index("-m") + 1]
+runpy.run_module(sys.argv[0], run_name="__main__")
+"""
 
 
-def global_index(attribute: str, name: str) -> Members:
-    schema = [{"AttributeName": attribute, "KeyType": "HASH"}]
+def global_index(attribute: str, name: str, within: str = "") -> Members:
+    """Return an index by an attribute. `within` a partition key, that attribute is its sort key."""
+    keys = zip((within, attribute) if within else (attribute,), ("HASH", "RANGE"), strict=False)
+    schema = [{"AttributeName": each, "KeyType": kind} for each, kind in keys]
     return {"IndexName": name, "KeySchema": schema, "Projection": {"ProjectionType": "ALL"}}
 
 
@@ -66,6 +75,23 @@ class Cluster:
         for process in self.local.processes():
             self.local.kill(process["name"])
         self.local.stop()
+
+    @contextmanager
+    def making_plain_keys(self) -> Iterator[None]:
+        """Replace the router for a while by one that creates tables without a secret, as 1.0.0rc1 did."""
+        self._restart_router((self._python, "-P", "-c", _WITHOUT_SECRETS))
+        yield
+        self._restart_router(())
+
+    def _restart_router(self, prefix: tuple[str, ...]) -> None:
+        name = self.local.processes("router")[0]["name"]
+        self.local.kill(name)
+        self.local.restart(name, prefix=prefix)
+        self.local.wait_process_ready(name)
+        self._pids[self._pids.index(self._loops[ROUTER])] = self._loops[ROUTER] = self.local.pid(
+            name
+        )
+        self.http.reconnect()
 
     def read_cpu(self) -> Reading:
         loops = {name: loop_cpu_seconds(pid) for name, pid in self._loops.items()}
@@ -192,7 +218,7 @@ class Api(Store):
     # tables
 
     def create(self, name: str, has: Has) -> None:
-        request = create_request(name, "SN")
+        request = create_request(name, "S" if Has.NO_SORT_KEY in has else "SN")
         if Has.STREAM in has:
             request["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
         if Has.INDEXES in has:
@@ -200,7 +226,8 @@ class Api(Store):
             request["AttributeDefinitions"] += [
                 {"AttributeName": each, "AttributeType": "S"} for each in "ab"
             ]
-        self.call("CreateTable", **request)
+        with self.cluster.making_plain_keys() if Has.PLAIN_KEYS in has else nullcontext():
+            self.call("CreateTable", **request)
         self.wait_for_table(name)
         if Has.RECOVERY in has:
             self.switch_recovery_on(name)
@@ -280,10 +307,13 @@ class Api(Store):
         return self.request("TransactGetItems", TransactItems=gets)
 
     def query(self, table: Table, numbers: Sequence[int], view: View) -> Any:
-        """Return the Query for the first items of a collection."""
-        members = self._viewed(table, view, {":pk": table.items.key(numbers[0])["pk"]})
+        """Return the Query for consecutive items of a collection."""
+        key = table.items.key(numbers[0])
+        values = {":pk": key["pk"]} | ({":sk": key["sk"]} if key["sk"] else {})
+        condition = "pk = :pk" + (" AND sk >= :sk" if key["sk"] else "")
+        members = self._viewed(table, view, values)
         return self.request(
-            "Query", **members, KeyConditionExpression="pk = :pk", Limit=len(numbers)
+            "Query", **members, KeyConditionExpression=condition, Limit=len(numbers)
         )
 
     def by_index(self, table: Table, number: int, attribute: str = "a") -> Any:

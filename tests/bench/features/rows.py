@@ -1,12 +1,13 @@
 """The table of all rows. They run in this order, in which no row's leftovers burden a cheaper one."""
 
+from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
 from tests.bench.features import calls, floors, jobs
-from tests.bench.features.items import Has, View
+from tests.bench.features.items import Has, Items, View
 from tests.bench.features.meters import ALL, NODE, ROUTER
-from tests.bench.features.store import Work
+from tests.bench.features.store import Run, Work
 
 POSTGRESQL = "PostgreSQL"
 SMALL_BYTES, LARGE_BYTES = 1000, 100_000
@@ -70,6 +71,18 @@ def _job(name: str, work: Work, small: int, large: int, turns: int, **peers: Wor
     ]
 
 
+def _keyed(name: str, items: Items, count: int, **works: tuple[Work, int]) -> list[Row]:
+    """Return rows on items of their own, each with its work and the items of a turn. They have no peer."""
+
+    def on_items(work: Work, run: Run) -> Iterator[None]:
+        return work(run._replace(items=items))
+
+    return [
+        Row(f"http.{feature}_{name}", partial(on_items, work), {}, count, amount, 12)
+        for feature, (work, amount) in works.items()
+    ]
+
+
 # Above 16 MB a partition keeps its items in blob files.
 _read = partial(_requests, counts=(10_000, 176))
 _write = partial(_requests, counts=(2000, 176), turns=8)
@@ -85,6 +98,18 @@ _BATCH_WRITE = partial(calls.write, "batch_write", 25)
 _TRANSACT_2 = partial(calls.write, "transact_write", 2)
 _PUT_INDEXED = partial(_PUT, has=Has.INDEXES)
 _SUSTAINED = partial(_PUT, has=Has.INDEXES | Has.STREAM | Has.RECOVERY, in_flight=64)
+_INSERT, _BATCH_INSERT = partial(calls.insert, "put", 1), partial(calls.insert, "batch_write", 25)
+_QUERIES_ANYWHERE = {
+    "query_1": (partial(calls.query_anywhere, 1), 1000),
+    "query_20": (partial(calls.query_anywhere, 20), 12_000),
+}
+_BY_KEYS = {
+    "get": (_GET, 2000),
+    "scan": (_SCAN, 30_000),
+    "insert": (_INSERT, 1000),
+    "batch_insert": (_BATCH_INSERT, 4000),
+}
+_small = partial(Items, "text", 100)
 
 # fmt: off
 ROWS = (
@@ -139,6 +164,11 @@ ROWS = (
     *_requests("http.update_indexed", partial(_UPDATE, has=Has.INDEXES), 200, 16, counts=(2000, 64), turns=8),
     *_write("http.put_indexed", _PUT_INDEXED, 200),
     *_write("http.put_indexed_alone", partial(_PUT_INDEXED, in_flight=1), 60),
+    # What hiding keys costs depends on the keys, and shows most with small items.
+    *_keyed("no_sort_key", _small(1, Has.NO_SORT_KEY), 30_000, **_BY_KEYS),
+    *_keyed("collections_of_1", _small(1), 30_000, **_BY_KEYS),
+    *_keyed("one_collection", _small(10**9), 30_000, **_QUERIES_ANYWHERE, **_BY_KEYS),
+    *_keyed("plain_keys", _small(200, Has.PLAIN_KEYS), 30_000, query_20=(_QUERY_20, 12_000), **_BY_KEYS),
     Row("http.search_vectors", jobs.vector_search, {"numpy": floors.nearest_by_numpy}, 5000, 24, 10),
     *_job("command.sql", jobs.sql, 10_000, 20, 3, DuckDB=floors.totals_by_duckdb),
     *_job("command.parquet", jobs.parquet, 3000, 0, 3, DuckDB=floors.parquet_by_duckdb),
@@ -155,11 +185,14 @@ ROWS = (
     *_job("http.import", jobs.import_table, 3000, 20, 10, PostgreSQL=jobs.copy_from_json),
     *_job("http.bulk_put", jobs.bulk_put, 3000, 0, 3, PostgreSQL=jobs.copy_from_json),
     *_job("http.backfill", jobs.backfill, 3000, 20, 3, PostgreSQL=jobs.create_index),
+    *_job("http.backfill_sort_key", jobs.backfill_with_sort_key, 3000, 0, 3),
     *_job("http.expiry", jobs.expiry, 2000, 0, 3, PostgreSQL=jobs.delete_expired),
     Row("http.create_table", jobs.create_table, {POSTGRESQL: jobs.create_table}, 1, 3, 4),
     Row("http.idle", jobs.idle, {POSTGRESQL: jobs.idle}, 1, 1, 2),
     *_requests("http.put_sustained", _SUSTAINED, 2000, counts=(30_000, 0), turns=8),
     *_requests("http.put_sustained_alone", partial(_SUSTAINED, in_flight=1), 500, counts=(30_000, 0), turns=8),
+    # These items take a third more than the engine's cache of blocks.
+    *_keyed("beyond_caches", _small(), 400_000, get=(calls.get_once, 2000), put=(_PUT, 1000)),
     *_job("http.restore", jobs.restore, 120_000, 0, 2, PostgreSQL=jobs.copy_in),
     *_job("http.restore", jobs.restore, 0, 20, 10, PostgreSQL=jobs.copy_in),
 )

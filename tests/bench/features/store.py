@@ -75,7 +75,7 @@ class Store(ABC):
 
     def new_table(self, items: Items, count: int, has: Has = Has.NOTHING) -> Table:
         table = Table(self.tables.new_name(), items, count)
-        self.plain.create(table.name, has)
+        self.plain.create(table.name, has | items.keys)
         batches = in_groups(range(count), max(1, min(25, 400_000 // items.size)))
         for some in in_groups(batches, 200):
             self.plain.ask([self.plain.batch_write(table, each) for each in some], 8)
