@@ -15,6 +15,7 @@ from storagenode.engines.blobs.directory import SUFFIX, FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.engine import EngineFailure
+from storagenode.engines.hidden.directories import PageCache
 from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.opening import BLOBS
 from tests.simulation.campaigns.effects import REACHED, took_effect
@@ -30,6 +31,7 @@ KILL_POINTS = (
     (FileDirectory, "remove"),
     (FileSet, "retire"),
     (BlobEngine, "_replace_buffer"),
+    (PageCache, "begin_epoch"),
     (system, "sync_data"),
 )
 _FAILED_SYNC = "a planted failure"
@@ -74,13 +76,16 @@ def watch_syncs(path: Path, history: History) -> None:
     system.sync_data = sync_data
 
 
-def fail_blob_syncs() -> None:
-    """Let the syncs of blob files fail from now on. Their bytes stay readable until a power cut."""
-    sync_data = system.sync_data
+def fail_syncs(rng: random.Random) -> None:
+    """Let the syncs of blob files, or of logs, fail from now on. Their bytes stay readable until a power cut."""
+    sync_data, suffix = system.sync_data, rng.choice((SUFFIX, ".log"))
 
     def failing(descriptor: int) -> None:
-        if os.readlink(f"/proc/self/fd/{descriptor}").endswith(SUFFIX):
-            took_effect("the sync of a real blob file fails")
+        if os.readlink(f"/proc/self/fd/{descriptor}").endswith(suffix):
+            if suffix == SUFFIX:
+                took_effect("the sync of a real blob file fails")
+            else:
+                took_effect("the sync of LevelDB's log fails")
             raise OSError(errno.EIO, _FAILED_SYNC)
         sync_data(descriptor)
 
@@ -88,7 +93,7 @@ def fail_blob_syncs() -> None:
 
 
 def has_failed_sync(error: BaseException | None) -> bool:
-    """Whether an engine reports a failure of `fail_blob_syncs`, and not as damage."""
+    """Whether an engine reports a failure of `fail_syncs`, and not as damage."""
     return type(error) is EngineFailure and _FAILED_SYNC in str(error)
 
 

@@ -16,7 +16,7 @@ from tests.simulation.campaigns.effects import REACHED, took_effect
 from tests.simulation.engine.disk import cut_power
 from tests.simulation.engine.model import History
 from tests.simulation.engine.mutations import REWRITES
-from tests.simulation.engine.thresholds import drawn
+from tests.simulation.engine.thresholds import drawn, drawn_labels
 from tests.simulation.engine.workload import Life, ciphers
 from tests.simulation.options import Violation
 from tests.simulation.patching import rewritten
@@ -34,8 +34,10 @@ def main() -> None:
         setattr(*rewritten(*REWRITES[bug][1:]))
     logging.disable()
     rng, history, path = random.Random(int(seed)), History(), Path(directory)
+    shared = drawn_labels(rng)
     for number, cipher in enumerate(ciphers(rng, LIVES), 1):
-        values = drawn(rng)
+        values = drawn(rng) | shared
+        cipher.allows_plain_keys = not history.has_hidden
         history.trace.append(f"life {number}: {values}")
         is_killed = number < LIVES and rng.random() < 0.9
         with thresholds.applied(values):

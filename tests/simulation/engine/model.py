@@ -4,13 +4,14 @@ import os
 import pickle
 import random
 from collections import Counter
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import pairwise
 from typing import Any
 
 from storagenode.engines.engine import (
     APPLIED,
     DATA,
+    EXPIRY,
     REMOVING,
     TOMBSTONES,
     Mutation,
@@ -25,19 +26,28 @@ from tests.simulation.options import Violation
 KEYSPACES = [
     DATA + table.to_bytes(8) + index.to_bytes(2) for table, index in ((1, 0), (1, 1), (2, 0))
 ]
-HASHES = [each + code for each in KEYSPACES for code in (b"hash...1", b"hash...2", 8 * b"\xff")]
+TELLTALE = b"hash...1"
+"""No file has this once the keys are hidden."""
+# The hidden store takes the first two keyspaces for plain keys, each of which is one collection. The third has
+# digests. It stays readable if it begins with a key that has no sort key.
+_PLAIN = (TELLTALE, b"hash...2", 8 * b"\xff")
+_DIGESTS = [code + b"digest..\0\1" for code in (b"hash...3", b"hash...4", 8 * b"\xff")]
+HASHES = [each + code for each in KEYSPACES[:2] for code in _PLAIN]
+HASHES += [KEYSPACES[2] + code for code in _DIGESTS]
+# The keys of the second are around the length of their heads.
+_EXPIRIES = [EXPIRY + bytes(20), EXPIRY + bytes(18) + b"\1"]
 _SORT_KEYS = [b"", *(b"%d" % n + zero for n in range(7) for zero in (b"", b"\0")), b"\\x41"]
-COLLECTIONS = [[prefix + end for end in _SORT_KEYS] for prefix in (*HASHES, TOMBSTONES)]
+COLLECTIONS = [[prefix + end for end in _SORT_KEYS] for prefix in (*HASHES, *_EXPIRIES, TOMBSTONES)]
 KEYS = [key for collection in COLLECTIONS for key in collection]
-PARTITIONS = list(pairwise(sorted([*KEYSPACES, HASHES[1], DATA + b"\xff"])))
+PARTITIONS = list(pairwise(sorted([*KEYSPACES, HASHES[1], HASHES[6] + b"3", DATA + b"\xff"])))
 ALL = (DATA, TOMBSTONES + b"\xff")
 GROUP = 1
 COUNT = group_key(APPLIED, GROUP)
 """Each batch writes its number here."""
 DELETING = group_key(REMOVING, GROUP)
 """Holds the number of the partition that is being deleted."""
-ENCRYPTION_BYTES = (0, 32, 74)
-"""What a stored value is longer by: plain, under a node key, and under a table key."""
+ENCRYPTION_BYTES = (0, 32, 74, 108)
+"""What a stored value is longer by: plain, under a node key, under a table key, and under both."""
 
 
 class State(dict[bytes, bytes]):
@@ -67,12 +77,14 @@ class History:
         batches: Those that were begun, less those that a crash has lost.
         safe: How many of them must survive: after a kill, all that count as written.
         durable: How many must survive a power cut.
+        has_hidden: Whether a conversion of the keys has ended, which a node would note in its key file.
         synced: The length at which each file was last synced, by its name.
     """
 
     def __init__(self) -> None:
         self.batches: list[list[Mutation]] = []
         self.safe = self.durable = 0
+        self.has_hidden = False
         self.synced: dict[str, int] = {}
         self.reached = Counter[str]()
         self.trace: list[str] = []
@@ -100,6 +112,8 @@ class History:
                 self.safe = max(self.safe, count)
             case "promise", count:
                 self.durable = max(self.durable, count)
+            case ("hidden",):
+                self.has_hidden = True
             case "sync", name, length:
                 self.synced[name] = length
             case "count", reached:
@@ -122,6 +136,16 @@ class History:
             state.apply(batch)
         for key in (*KEYS, DELETING):
             state.check(key, engine.get(key), "no-prefix")
+        for reverse in (False, True):
+            with closing(engine.iterate(*ALL, reverse=reverse)) as cursor:
+                found = [pair for pair in cursor if not state.is_deleting(pair[0])]
+            due = [
+                pair
+                for pair in state.items()
+                if pair[0] < ALL[1] and not state.is_deleting(pair[0])
+            ]
+            if found != sorted(due, reverse=reverse):
+                raise Violation("wrong-cursor", f"the reopened engine, with reverse={reverse}")
         self.record("hold", count)
         self.record("note", "reopened")
         return state

@@ -8,6 +8,11 @@ from storagenode.engines.blobs.directory import FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.views import BlobCursor
 from storagenode.engines.blobs.write_buffer import _MergingCursor
+from storagenode.engines.hidden.batches import Batch
+from storagenode.engines.hidden.conversion import ConvertingStore
+from storagenode.engines.hidden.cursors import BucketCursor
+from storagenode.engines.hidden.directories import Generation
+from storagenode.engines.hidden.store import HiddenStore
 from storagenode.engines.leveldb_cursors import LevelReverseCursor
 from storagenode.engines.leveldb_engine import LevelEngine, LevelSnapshot
 from storagenode.engines.range_cache import CachedRange, RangeCache
@@ -153,6 +158,77 @@ REWRITES = {
         "cut_to_prefix",
         "is None and ends_no_empty_log",
         "is None and False",
+    ),
+    "a page of a directory is lost": (
+        "EngineDamage",
+        Batch,
+        "_write_pages",
+        "self.mutations.append((place, sealed))",
+        "self.mutations.append((place, sealed if number == ROOT else None))",
+    ),
+    "the root of a directory is lost": (
+        "EngineDamage",
+        Batch,
+        "_write_pages",
+        "self.mutations.append((place, sealed))",
+        "self.mutations.append((place, None if number == ROOT else sealed))",
+    ),
+    "a page of a directory keeps its first content": (
+        "",
+        Batch,
+        "_write_pages",
+        "self.mutations.append((place, sealed))",
+        "self.mutations.append((place, self._state.level.get(place) or sealed))",
+    ),
+    "the filter of large heads is not stored": (
+        "no-prefix",
+        Batch,
+        "_write_pages",
+        "self.mutations.append(generation.note_large(head))",
+        "generation.note_large(head)",
+    ),
+    "a join loses a bucket's records": ("wrong", Batch, "_join", ".update(live)", ".update()"),
+    "a moved record stays in its old bucket": (
+        "wrong-cursor",
+        Batch,
+        "_lay_out",
+        "shares[new.index(bucket.label)] if stays else {}",
+        "shares[new.index(bucket.label)] | bucket.old if stays else {}",
+    ),
+    "an old snapshot uses a newer page": (
+        "wrong",
+        Generation,
+        "bucket",
+        " and cached[0] <= epoch",
+        "",
+    ),
+    "readers see a batch before its pages": (
+        "wrong",
+        HiddenStore,
+        "batch_steps",
+        "level=self._shared.snapshot, ",
+        "",
+    ),
+    "a cursor pauses at a key of a later bucket": (
+        "wrong-cursor",
+        BucketCursor,
+        "_pause",
+        "own <= bucket and ",
+        "",
+    ),
+    "a conversion does not store its bound": (
+        "no-prefix",
+        Batch,
+        "finish",
+        "self.layout != self._state.layout",
+        "self.layout[:2] != self._state.layout[:2]",
+    ),
+    "a conversion leaves its old files": (
+        "readable-key",
+        ConvertingStore,
+        "_clean",
+        "self._cipher.allows_plain_keys",
+        "False",
     ),
     "a batch is written key by key": (
         "no-prefix",
