@@ -77,14 +77,16 @@ def _read_next(
 ) -> bytes | None:
     """Append the next records that must move. Returns the key behind them, or None at the end. Blocks."""
     heads, size = store.state.heads, 0
+    unbegun: dict[bytes, int] = {}  # the size that its first key is about to give a keyspace
     for kind in heads.kinds:
         with closing(store.walk(max(start, bytes([kind])), bytes([kind + 1]))) as cursor:
             for key, value in cursor:
                 if value is not None:
                     records.append((key, value))
                     size += len(value)
-                    head_size = heads.size_of(key)
-                    if not (head_size_of(key) if head_size is None else head_size):
+                    if (head_size := heads.size_of(key)) is None:
+                        head_size = unbegun.setdefault(key[:ZONE_SIZE], head_size_of(key))
+                    if not head_size:
                         # Its keyspace stays as it is. This one record makes the store note that.
                         return behind(key[:ZONE_SIZE]) if len(key) >= ZONE_SIZE else key + b"\0"
                 if value is None or len(records) >= records_max or size >= STEP_BYTES:
@@ -181,19 +183,17 @@ class ConvertingStore(HiddenStore):
     async def purge(self, start: bytes, end: bytes, *, keys: bool = False) -> None:
         """Rewrite the tables in which a range lies, or lay before a conversion that has not ended."""
         new, old, _, _ = self.state.layout
-        if new is old:
-            await super().purge(start, end, keys=keys)
-        else:
-            for generation in (old, new):
-                state = partial(self._state_under, generation)
-                for fill in purges.sweep_steps(state, start, end) if keys else ():
-                    async with self.budget.jobs.step():
-                        await self.rearrange(fill)
-                for each in purges.stored_ranges(state(), start, end):
-                    await self.level.purge(*each, keys=keys)
-            if keys:
-                await self.rearrange(partial(self._renew_bound, start, end))
-                await self.level.purge(LAYOUT, behind(LAYOUT))
+        # What is dead now lies under these generations, also if a conversion begins meanwhile.
+        for generation in dict.fromkeys((old, new)):
+            state = partial(self._state_under, generation)
+            for fill in purges.sweep_steps(state, start, end) if keys else ():
+                async with self.budget.jobs.step():
+                    await self.rearrange(fill)
+            for each in purges.stored_ranges(state(), start, end):
+                await self.level.purge(*each, keys=keys)
+        if keys and self.state.layout.bound:
+            await self.rearrange(partial(self._renew_bound, start, end))
+            await self.level.purge(LAYOUT, behind(LAYOUT))
         await self._clean()
 
     def _state_under(self, generation: Generation | None) -> State:
