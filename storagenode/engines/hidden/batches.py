@@ -291,7 +291,8 @@ class Batch:
                 else:
                     sealed = generation.cipher.seal(msgspec.msgpack.encode(page), place)
                     self.mutations.append((place, sealed))
-                if number == ROOT:
+                # The fence is written only once, since a reverse cursor passes all of its old values.
+                if number == ROOT and draft.exists != draft.has_existed:
                     self.mutations.append((base + FIRST, None if page is SMALL else FENCE_VALUE))
                     if not generation.may_be_large(head):
                         self.mutations.append(generation.note_large(head))

@@ -23,19 +23,21 @@ class Draft:
 
     Attributes:
         changed: The new pages by their numbers. None deletes one, and so does `SMALL` for the root.
+        has_existed: Whether the stored directory has a root, once that has been read.
     """
 
     def __init__(self, stored: Callable[[bytes], Page]) -> None:
         """Begin; `stored` returns a page by its number, and may raise."""
         self._stored = stored
         self._pages: dict[bytes, Page] = {}
-        self._last_number = 0
+        self._last_number, self.has_existed = 0, False
         self.changed: dict[bytes, Page | None] = {}
 
     def _page(self, number: bytes) -> Page:
         if (page := self._pages.get(number)) is None:
             page = self._pages[number] = self._stored(number)
             self._last_number = max(self._last_number, page.last_number)
+            self.has_existed |= page is not SMALL
         return page
 
     def _set(self, number: bytes, page: Page) -> None:
