@@ -205,7 +205,7 @@ REWRITES = {
     "readers see a batch before its pages": (
         "wrong",
         HiddenStore,
-        "batch_steps",
+        "_batch_steps",
         "level=self._shared.snapshot, ",
         "",
     ),
