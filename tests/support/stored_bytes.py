@@ -128,11 +128,16 @@ def found_with_key(folder: Path, wanted: Iterable[bytes]) -> dict[str, set[bytes
 
 def encrypted_engines(folder: Path) -> Iterator[tuple[Path, Sequence[bytes]]]:
     """Yield the folder of each engine, and the node keys that the `master.key` files below a folder unwrap."""
-    lines = (line for each in folder.rglob("master.key") for line in each.read_text().split())
-    masters = list(map(MasterKey.from_text, lines))
     for file in folder.rglob("storage-*/keys"):
-        keys = DiskKeys(file.read_bytes(), sys.exit, lambda: masters, os.urandom)
-        yield file.with_name("engine"), keys.cipher.node_keys
+        yield file.with_name("engine"), node_keys_of(file.parent, *folder.rglob("master.key"))
+
+
+def node_keys_of(node: Path, *master_files: Path) -> Sequence[bytes]:
+    """Return the node keys of a data directory."""
+    lines = (line for each in master_files for line in each.read_text().split())
+    masters = list(map(MasterKey.from_text, lines))
+    keys = DiskKeys((node / "keys").read_bytes(), sys.exit, lambda: masters, os.urandom)
+    return keys.cipher.node_keys
 
 
 def opened_records(

@@ -6,6 +6,7 @@ import pytest
 
 from cli.main import main as command
 from runtime.process.leveldb_binding import plyvel
+from storagenode.encryption.key_file import KeyFile, encode_key_file
 from tests.cluster.encryption.operating import (
     encryption_of,
     places_with,
@@ -131,18 +132,21 @@ def test_a_plain_cluster_is_encrypted_while_it_serves_and_then_rotates_every_key
         quorate(cluster, "backups", "--verify", "later")
 
 
-def test_plain_data_that_was_set_aside_keeps_a_cluster_from_counting_as_encrypted(tmp_path):
+@pytest.mark.parametrize("what", ["plain data", "readable keys"])
+def test_what_was_set_aside_keeps_a_cluster_from_counting_as_encrypted(tmp_path, what):
     with running_cluster(tmp_path, "--storage-nodes=1") as cluster:
         aside = tmp_path / f"{NODE}.damaged-1"
         aside.mkdir()
+        if what == "readable keys":
+            (aside / "keys").write_bytes(encode_key_file(KeyFile(generation=1, converted=1)))
         wait_until(
-            lambda: str(aside) in str(encryption_of(cluster)["work"]),
+            lambda: f"has {what} in {aside}" in str(encryption_of(cluster)["work"]),
             60,
             "the folder is named",
             0.5,
         )
         assert "NOT FULLY ENCRYPTED" in quorate(cluster, "status")
-        aside.rmdir()
+        shutil.rmtree(aside)
         wait_until_settled(cluster)
         assert encryption_of(cluster)["is_complete"]
 

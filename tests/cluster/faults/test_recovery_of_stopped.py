@@ -18,7 +18,9 @@ from runtime.process.privacy import IGNORE_FILE
 from storagenode.encryption.inventory import FILES, KEY_KINDS
 from storagenode.engines.engine import DATA, EXPIRY, FEED, group_of_key
 from tests.cluster.harness import ROOT, running_cluster, scrub
+from tests.support.hidden_keys import RECORDS, true_key
 from tests.support.keyed_tables import STREAM, definition, keep_history, settled
+from tests.support.stored_bytes import node_keys_of
 from tests.support.waiting import wait_until
 
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
@@ -93,11 +95,16 @@ def files_of(folder: Path) -> dict[Path, bytes]:
     }
 
 
-def songs_of(node: Path) -> dict[bytes, bytes]:
+def songs_of(stopped: Path, node: Path) -> dict[bytes, bytes]:
     """Return the items, their times of expiry, and the records of all feeds but the catalog's."""
+    stored, node_keys = records_of(node), node_keys_of(node, stopped / "key")
+    records = {
+        (key.startswith(RECORDS) and true_key(key, stored, node_keys)) or key: value
+        for key, value in stored.items()
+    }
     return {
         key: value
-        for key, value in records_of(node).items()
+        for key, value in records.items()
         if (key[:1] == DATA and len(value) > len(TEXT))
         or key[:1] == EXPIRY
         or (key[:1] == FEED and group_of_key(key) >= FIRST_USER_GROUP)
@@ -122,12 +129,12 @@ def test_without_yes_every_record_and_file_stays_as_it_is(stopped, data, is_copy
 def test_with_yes_nothing_is_trimmed_expired_or_archived(stopped, data, disks_left):
     for name in NODES[disks_left:2]:
         shutil.rmtree(data / name)
-    before, archives = songs_of(data / NODES[0]), files_of(data / "backups")
+    before, archives = songs_of(stopped, data / NODES[0]), files_of(data / "backups")
     assert sorted(key[:1] for key in before) == [DATA] * ITEMS + [EXPIRY] * ITEMS + [FEED] * ITEMS
     assert archives
     code, text = recover_two_days_later(stopped, data, *CONSENT)
     assert (code, "Recovered." in text) == (0, disks_left == 1), text
-    assert songs_of(data / NODES[0]).items() >= before.items()
+    assert songs_of(stopped, data / NODES[0]).items() >= before.items()
     assert files_of(data / "backups") == archives
 
 

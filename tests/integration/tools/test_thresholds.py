@@ -36,6 +36,7 @@ NOT_LISTED = {
         "storagenode.engines.blobs.mover.SHORT_STEP_BYTES",
         "storagenode.engines.blobs.mover.SHORT_STEP_KEYS",
         "storagenode.engines.bulk_writes.SHORT_STEP_KEYS",
+        "storagenode.engines.hidden.conversion.SHORT_STEP_RECORDS",
         "storagenode.snapshots.snapshot_sending.SHORT_CHUNK_BYTES",
         "storagenode.snapshots.snapshot_sending.SHORT_CHUNK_RECORDS",
         "storagenode.workers.expiry.expirer.SHORT_PAGE_ITEMS",

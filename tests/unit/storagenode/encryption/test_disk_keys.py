@@ -15,7 +15,7 @@ from runtime.access.secret_cipher import MasterKey
 from runtime.encryption.key_pairs import public_key
 from runtime.time_slice import SLICE_S
 from storagenode.data_directory import DamagedDirectory
-from storagenode.encryption.cipher import NODE_MARK
+from storagenode.encryption.cipher import NODE_MARK, TABLE_MARK, WRAPPED_MARK
 from storagenode.encryption.disk_keys import DiskKeys, MasterKeyMissing
 from storagenode.encryption.engine import TIMED_MUTATIONS, EncryptingEngine
 from storagenode.engines.engine import DATA, token_generations, token_key
@@ -126,6 +126,30 @@ def test_after_a_start_a_table_can_be_written_and_copied_before_it_can_be_read(d
     sent = restarted.export(KEYED, value, False)
     assert not Disk().start().cipher.can_import(KEYED, sent)
     assert keys.cipher.decrypt(KEYED, keys.cipher.encrypt(KEYED, sent), False) == RECORD
+
+
+def test_a_disk_that_hides_its_keys_wraps_the_items_of_a_table_even_while_that_is_locked(keys):
+    cipher, bare = keys.cipher, keys.cipher.encrypt(KEYED, RECORD)
+    assert bare.startswith(TABLE_MARK)
+    assert cipher.convert(KEYED, bare) is None
+    cipher.hides_keys = True
+    assert cipher.convert(KEYED, bare).startswith(WRAPPED_MARK)
+
+    apply(keys, order(FIRST, is_locked=True))
+    first = cipher.convert_locked(KEYED, bare)
+    assert cipher.convert_locked(KEYED, first) is None
+    apply(keys, order(FIRST, generation=2, is_locked=True))
+    second = cipher.convert_locked(KEYED, first)
+    for value in (first, second, cipher.encrypt(KEYED, bare)):
+        assert bare[-12:] not in value  # its checksum covers the key
+        assert cipher.export(KEYED, value, False) == bare
+        for at in range(len(value)):
+            assert_damaged(cipher, KEYED, value[:at] + bytes([value[at] ^ 1]) + value[at + 1 :])
+    assert second.startswith(WRAPPED_MARK + cipher.node_head)
+
+    apply(keys, order(FIRST, generation=2))
+    assert cipher.decrypt(KEYED, second, False) == RECORD
+    assert cipher.convert(KEYED, second) is None
 
 
 def test_a_node_keeps_a_secret_that_an_order_omits_and_forgets_it_when_the_table_is_locked(keys):
