@@ -132,7 +132,9 @@ class Conversion:
     async def wrap_table_values(self, permit: Permit) -> None:
         """Have all items under table keys wrapped (`cipher.py`), also those of locked tables."""
         for table_id in list(self._keys.file.tables):
-            await self._convert([_items_of(table_id)], f"table {table_id}", permit)
+            items = _items_of(table_id)
+            if self._groups_of(table_id) or self._engine.approximate_size_bytes(*items):
+                await self._convert([items], f"table {table_id}", permit)
 
     async def _convert(self, ranges: Sequence[Range], what: str, permit: Permit) -> bool:
         """Rewrite the records in these ranges, which `what` names, and purge their old values.

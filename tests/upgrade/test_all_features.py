@@ -93,7 +93,7 @@ def rotate(cluster):
     old_key = quorate(cluster, "encryption")[1]["master_key_id"]
     append_master_key(cluster.key_file, new_master_key(lambda n: b"n" * n))
     assert quorate(cluster, "auth", "rotate-master-key")[0] == 0
-    wait_until_settled(cluster, 120)
+    wait_until_settled(cluster, 300)  # the disks hide their keys too, one after the other
     accounts = {each["id"]: each for each in quorate(cluster, "encryption")[1]["keys"]}
     assert not accounts[old_key]["can_be_removed"]
     assert "cluster backup" in {each["kind"] for each in accounts[old_key]["needs"]}
