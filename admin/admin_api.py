@@ -24,7 +24,7 @@ from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
 from admin.control.erasures.service import ErasureService
 from admin.control.features import AdminContext
-from admin.control.key_conversion.service import KeyConversionService
+from admin.control.key_conversion.old_scans import allow_scans
 from admin.control.monitoring.usage.service import UsageReader
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
 from admin.control.moves.pausing import set_balancing
@@ -119,7 +119,6 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         preferred_zone: str = "",
         deletion_pause_s: Callable[[], float] = float,
         store_replacement: StoreReplacement | None = None,
-        key_conversion: KeyConversionService | None = None,
         erasures: ErasureService | None = None,
     ) -> None:
         """Create the service.
@@ -133,7 +132,6 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         self.access = access
         self.cluster_backups = cluster_backups
         self.encryption = encryption
-        self._key_conversion = key_conversion
         self._erasures = erasures
         self.triggers = triggers
         self.advisor = advisor
@@ -481,7 +479,8 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
     ) -> admin_pb2.EncryptionState:
         """Say how far disks and backups are encrypted, and on request what needs each key."""
         assert self.encryption is not None
-        return await self.encryption.describe(request, context)
+        del context
+        return await self.encryption.describe(request)
 
     async def ReplaceBackupStore(  # noqa: N802
         self, request: admin_pb2.ReplaceBackupStoreRequest, context: Any
@@ -497,12 +496,12 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         assert self.encryption is not None
         return await self.encryption.change(request, context)
 
-    async def ConvertKeys(  # noqa: N802
-        self, request: admin_pb2.ConvertKeysRequest, context: Any
-    ) -> admin_pb2.ConvertKeysResponse:
-        """Begin or give up the key conversion of a table."""
-        assert self._key_conversion is not None, "every admin process has one"
-        return await self._key_conversion.convert(request, context)
+    async def AllowScans(  # noqa: N802
+        self, request: admin_pb2.AllowScansRequest, context: Any
+    ) -> admin_pb2.AllowScansResponse:
+        """Let a converted table serve the reads that may have begun before its conversion."""
+        await allow_scans(self._catalog, request.table_name, context)
+        return admin_pb2.AllowScansResponse()
 
     async def Erase(  # noqa: N802
         self, request: admin_pb2.EraseRequest, context: Any

@@ -10,7 +10,7 @@ cluster version. The subpackages do the other work:
     scrubs/            compares replicas, and indexes with their tables
     regions/           other regions and global tables
     strong_tables/     global tables with strong consistency
-    key_conversion/    gives tables with plain keys a secret
+    key_conversion/    gives a replica the keys of its global table
     conversions/       the copy of a serving table, which those two share
     erasures/          deletes what `quorate erase` has recorded, and reports on it
     scaling/           auto scaling

@@ -1,17 +1,17 @@
-"""Which secret a global table's keys are made from, and how its regions agree on a new one. Pure.
+"""Which secret a global table's keys are made from, and when a replica must take another one. Pure.
 
 A call that carries stored keys names the table by `keyed_id`, so a replica never takes keys that were made from
 another secret than its own. One whose secret is not the agreed one converts its keys, steered by shared settings:
 
-    proposed-secret   for a table with plain keys. The later of two proposals wins
-    ready@<region>    the fingerprint of the secret for which that region has a copy that is close behind
-    secret            the proposal with which a region has committed, once all members were ready
     joined@<region>   the secret of the global table that a table with another one has joined (version 2017.11.29)
+    secret            the secret to which a region of 1.0.0rc2 has converted the table's plain keys
     copied@<region>   what that replica's old partitions had proved, which its new ones inherit
 
-A region that knows a proposal makes none, and is never ready for an earlier one. So all can be ready for only one.
-It creates no replica either, and its members travel with its settings. So whoever hears that it is ready has heard
-of all members that it has created. The last two settings begin with a TableId, and say nothing of a later table.
+The first and the last begin with a TableId, and say nothing of a later table.
+
+A region of 1.0.0rc2 first writes `proposed-secret`, and converts once every member has written `ready@<region>`.
+This release ignores a proposal, and withdraws what its region has said before. So the table keeps its plain keys,
+unless a region has converted already.
 """
 
 import json
@@ -99,10 +99,7 @@ def wanted_secret(table: TableDescription) -> bytes | None:
     own = None if replication is None else members_of(replication).get(replication.region)
     if replication is None or own is None or own.has_ended or own.state is State.STALE:
         return None
-    due = _due_secret(table)
-    if due is None and not table.key_schema.secret:
-        due = bytes.fromhex(replication.setting(_PROPOSED) or "") or None
-    return due
+    return _due_secret(table)
 
 
 def _due_secret(table: TableDescription) -> bytes | None:
@@ -118,25 +115,6 @@ def is_joining(table: TableDescription) -> bool:
     return table.replication is not None and bool(_own_values(table, _JOINED))
 
 
-def why_no_proposal(table: TableDescription) -> str:
-    """Return which replica stands in the way of a proposal; empty if none does, or the table is regional."""
-    if table.replication is None:
-        return ""
-    members = members_of(table.replication)
-    if not members or not all(each.can_repair or each.has_ended for each in members.values()):
-        return "its replicas are not migrated yet"
-    for region, each in members.items():
-        if each.state is not State.ACTIVE and not each.has_ended:
-            return f"its replica in {region} is {each.state.name.lower()}"
-    return ""
-
-
-def with_secret_proposed(table: TableDescription, secret: bytes, now_ms: int) -> TableDescription:
-    """Return a replica with plain keys, in the same version, that asks all regions to convert them."""
-    assert wanted_secret(table) is None, "a second proposal could win after a region has committed"
-    return with_settings(table, {_PROPOSED: json.dumps(secret.hex())}, now_ms)
-
-
 def with_secret_joined(table: TableDescription, secret: bytes, now_ms: int) -> TableDescription:
     """Return a table that has just joined a global table with this secret, in the same version."""
     if secret == table.key_schema.secret:
@@ -148,37 +126,17 @@ def with_secret_joined(table: TableDescription, secret: bytes, now_ms: int) -> T
 # --- from the copy to the commit point ---
 
 
-def with_copy_ready(table: TableDescription, now_ms: int) -> TableDescription:
-    """Return a replica, in the same version, that tells the others that it can commit."""
-    secret = wanted_secret(table)
-    assert secret is not None, "it is being converted"
-    name = _READY + _replication(table).region
-    return with_settings(table, {name: json.dumps(_fingerprint(secret))}, now_ms)
-
-
-def unready_regions(table: TableDescription) -> list[str]:
-    """Return the regions whose copies a commit must wait for, this one too.
-
-    Between the first commit and the last, changes flow only towards the converted replicas. So that time is short.
-    """
-    secret = wanted_secret(table)
-    if secret is None or _due_secret(table) is not None:
-        return []
-    replication = _replication(table)
-    return [
-        region
-        for region, each in members_of(replication).items()
-        if not each.has_ended
-        and each.state is not State.STALE
-        and replication.setting(_READY + region) != _fingerprint(secret)
-    ]
+def with_readiness_withdrawn(table: TableDescription, now_ms: int) -> TableDescription:
+    """Return a table, in the same version, that lets no other region commit; itself if it never has."""
+    replication = table.replication
+    if replication is None or replication.setting(_READY + replication.region) is None:
+        return table
+    return with_settings(table, {_READY + replication.region: json.dumps(None)}, now_ms)
 
 
 def must_convert_first(table: TableDescription) -> bool:
-    """Return whether a replica cannot leave now: others may have converted, and could not pull its writes."""
-    if wanted_secret(table) is None or table.awaits_copy or not table.serves_items:
-        return False
-    return _replication(table).region not in unready_regions(table)
+    """Return whether a replica cannot leave now: others have other keys, and could not pull its writes."""
+    return wanted_secret(table) is not None and table.serves_items and not table.awaits_copy
 
 
 def is_changing_keys(table: TableDescription) -> bool:
@@ -193,11 +151,8 @@ def committed_replica(
 
     What its old partitions have not sent is dropped with them. The repair of the new epoch brings that.
     """
-    region, secret = _replication(table).region, copy.key_schema.secret
-    changed = {_COPIED + region: json.dumps([copy.uuid, *inheritance])}
-    if _due_secret(table) is None:
-        changed[_FINAL] = json.dumps(secret.hex())
-    noted = with_settings(table, changed, now_ms)
+    name = _COPIED + _replication(table).region
+    noted = with_settings(table, {name: json.dumps([copy.uuid, *inheritance])}, now_ms)
     return with_repair_requested(noted, f"keys converted:{copy.uuid}", now_ms)
 
 

@@ -1,4 +1,4 @@
-"""The rows of a key conversion, which gives a table with plain keys a secret. Pure.
+"""The rows of a key conversion, which gives a table another secret. Pure.
 
                      the table's name       hidden
     while it copies  `converts_to`          the copy: CREATING, `is_loading`, `converted_from`

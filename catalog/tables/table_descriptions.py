@@ -138,7 +138,7 @@ class TableDescription:
         may_have_old_scans: Whether reads from before then may go on (`router.paging.converted_order`).
         deleted_ms: When DeleteTable was accepted; None before that, or if it is not known.
         converts_to: The id of the copy, once a key conversion of this row's partitions has begun; else 0.
-        converted_from: The id of the table with plain keys of which this one is, or began as, the copy; else 0.
+        converted_from: The id of the table with other keys of which this one is, or began as, the copy; else 0.
         lineage: Its earlier TableIds, and the tables that it was restored from.
         erasing: The rules of its unfinished erasures.
     """

@@ -185,67 +185,52 @@ def add_encryption(commands: Any) -> None:
     """Add `quorate encryption` to the subcommands."""
     parser = commands.add_parser(
         "encryption",
-        help="show whether disks and backups are encrypted; switch that on; rotate its keys; convert plain keys",
+        help="show whether disks and backups are encrypted; switch that on; rotate its keys",
         description="Show whether disks and backups are encrypted, what needs each key, and which keys can "
         "be removed. `on` encrypts a running cluster, for good. "
         "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that. "
-        "`convert-keys` copies tables of earlier releases, so that their partition keys leave the disks.",
+        "`allow-scans` lets tables that 1.0.0rc2 has converted serve parallel Scans and bare start keys again.",
     )
     parser.set_defaults(run=_ask_encryption)
     changes_cluster(parser, lambda flags: flags.action != "status")
     parser.add_argument(
         "action",
         nargs="?",
-        choices=("status", "on", "rotate", "convert-keys"),
+        type=_encryption_action,
+        choices=("status", "on", "rotate", "allow-scans"),
         help="what to do (default: status)",
         default="status",
     )
-    parser.add_argument(
-        "tables",
-        nargs="*",
-        metavar="TABLE",
-        help="the tables for `convert-keys` (default: all with plain keys)",
-    )
+    parser.add_argument("tables", nargs="*", metavar="TABLE", help="the tables for `allow-scans`")
     add_consent(
-        parser,
-        "--yes",
-        "let `convert-keys` pause writes, end running Scans, and change TableIds",
+        parser, "--yes", "let `allow-scans` give wrong pages to reads from before the conversion"
     )
-    instead = parser.add_mutually_exclusive_group()
-    allow_scans = instead.add_argument(
-        "--allow-scans",
-        action="store_true",
-        help="with `convert-keys`: let the named, converted tables serve parallel Scans and bare start keys again, "
-        "because no read from before their conversion will go on",
-    )
-    typed_only(allow_scans)
-    cancel = instead.add_argument(
-        "--cancel",
-        action="store_true",
-        help="with `convert-keys`: give up the conversion of the named tables while they are being copied",
-    )
-    typed_only(cancel)
     parser.add_argument(
         "--timeout",
         type=seconds,
         metavar="SECONDS",
-        help="how long `on` and `rotate` (3600) and `convert-keys` (no limit) wait, before exit code 1, "
+        help="how long `on` and `rotate` (3600) wait, before exit code 1, "
         "and how long the backup store is read for the list of keys (20)",
     )
     _add_common(parser)
 
 
+def _encryption_action(text: str) -> str:
+    if text == "convert-keys":
+        raise argparse.ArgumentTypeError(
+            "convert-keys is gone, since storage nodes now hide the keys of all tables by themselves. Remove the "
+            "call. For its --allow-scans, run `quorate encryption allow-scans TABLE`"
+        )
+    return text
+
+
 def _ask_encryption(flags: argparse.Namespace) -> int:
     from cli.access.encryption import run_encryption  # imports gRPC, which is slow
 
-    if flags.action != "convert-keys" and (
-        flags.tables or flags.cancel or flags.allow_scans or flags.yes
-    ):
-        raise CommandFailed("tables, --yes, --allow-scans and --cancel go only with `convert-keys`")
-    if flags.cancel and not flags.tables:
-        raise CommandFailed("name the tables whose conversion --cancel is to give up")
-    if flags.allow_scans and not flags.tables:
-        raise CommandFailed("name the tables for --allow-scans")
+    if flags.action != "allow-scans" and (flags.tables or flags.yes):
+        raise CommandFailed("tables and --yes go only with `allow-scans`")
+    if flags.action == "allow-scans" and not flags.tables:
+        raise CommandFailed("name the tables for `allow-scans`")
     return run_encryption(flags, sys.stdout, sys.stderr)
 
 

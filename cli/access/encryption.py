@@ -3,10 +3,12 @@
 import argparse
 import json
 import time
+from operator import methodcaller
 from typing import Final, TextIO
 
+from catalog.cluster_backups.wording import some
 from cli.access.key_account import WAIT_S, describe_keys, fetch_with_keys
-from cli.access.key_conversion import convert_keys
+from cli.base.consent import demand_consent
 from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget
@@ -32,8 +34,8 @@ def run_encryption(flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 def run_at(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Do the same at an admin that has been found."""
     try:
-        if flags.action == "convert-keys":
-            convert_keys(admin, flags, err)
+        if flags.action == "allow-scans":
+            _allow_scans(admin, flags, err)
             state = _fetch(admin)
         else:
             if flags.action != "status":
@@ -57,6 +59,18 @@ def _fetch(admin: AdminTarget) -> admin_pb2.EncryptionState:
         admin, lambda stub: stub.DescribeEncryption(request, timeout=TIMEOUT_S)
     )
     return state
+
+
+def _allow_scans(admin: AdminTarget, flags: argparse.Namespace, err: TextIO) -> None:
+    loss = (
+        f"From now on, a Scan or a Query of a global index that began before the conversion of "
+        f"{some(flags.tables)} would miss and repeat items without an error. So none may still run, and no program "
+        "may have kept a position of one"
+    )
+    demand_consent(loss, "--yes", err, is_given=flags.yes)
+    for name in flags.tables:
+        request = admin_pb2.AllowScansRequest(table_name=name)
+        ask_admin(admin, methodcaller("AllowScans", request, timeout=TIMEOUT_S))
 
 
 def _change(admin: AdminTarget, action: str, timeout_s: float, err: TextIO) -> None:

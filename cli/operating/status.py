@@ -327,20 +327,10 @@ def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
             + f"; tables with KMS keys: {state.tables_with_keys}" * bool(state.tables_with_keys)
         )
     yield from (f"  {line}" for line in (*state.work, *state.troubles))
-    names = [each.table_name for each in state.plain_keys if not each.is_converting]
-    if names and state.is_on:
-        yield (
-            f"  the partition keys of these tables are READABLE ON DISK: {some(names)}. "
-            "Run `quorate encryption convert-keys`"
-        )
-    for each in state.plain_keys:
-        if each.is_converting:
-            yield f"  the key conversion has not ended: {each.table_name} is {each.progress}"
     if state.refusing_scans:
         yield (
             f"  these converted tables refuse parallel Scans and bare start keys: {some(state.refusing_scans)}. "
-            "Once no Scan from before the conversion can go on, run `quorate encryption convert-keys TABLE "
-            "--allow-scans`"
+            "Once no Scan from before the conversion can go on, run `quorate encryption allow-scans TABLE`"
         )
 
 

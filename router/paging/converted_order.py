@@ -1,5 +1,6 @@
 """Keeps a Scan, or a Query of a global index, from going on across a key conversion. Pure.
 
+1.0.0rc2 converted tables with items, and a replica still follows where another region has done so.
 The conversion changes the order of partition keys, of index entries with equal keys, and the items of each segment.
 A read that began before it would skip some items and repeat others. Neither a bare key nor a segment's number tells
 when its read began, and a client may keep them for any time. So while a table `may_have_old_scans`, a request with
@@ -71,7 +72,7 @@ def check_order(
         raise ValidationError(f"The table has another TableId: {BEGIN_AGAIN}")
     if is_same_id or not table.may_have_old_scans:
         return
-    until = f"an operator runs `quorate encryption convert-keys {table.name} --allow-scans`"
+    until = f"an operator runs `quorate encryption allow-scans {table.name}`"
     if is_segment:
         raise ValidationError(
             "A key conversion has changed the segments of the table, so a parallel Scan must begin again in all "

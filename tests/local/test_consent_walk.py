@@ -96,7 +96,7 @@ COMMANDS = {
     "copy": under_flag("--into-existing", f"{{other}}={{table}} {SIDES}"),
     "encryption": under_flag(
         "--yes",
-        shown_by="local/encryption/test_key_conversion.py::test_the_command_needs_consent_and_a_table",
+        shown_by="local/encryption/test_key_conversion.py::test_allowing_scans_needs_consent_and_a_table",
     ),
     "erase": under_flag("--max-items", "{table} --partition-key a --yes"),
     "history": under_flag(

@@ -10,7 +10,7 @@ import msgspec
 
 from catalog.stored_rows import parse_row
 from proto import replication_pb2, replication_pb2_grpc
-from tests.cluster.harness import wait_until
+from tests.cluster.harness import ROOT, wait_until
 from tests.cluster.regions import ONE_NODE, quorate
 from tests.upgrade.rolling import STEP_S, UpgradedCluster
 
@@ -130,12 +130,12 @@ def introduce(*regions):
         one.regions("add", other.region, other.grpc)
 
 
-def upgrade_at_once(*regions):
-    """Stop all regions, and start today's code on their directories."""
+def upgrade_at_once(*regions, source=ROOT):
+    """Stop all regions, and start today's code, or that of a checkout, on their directories."""
     for region in regions:
         region.stop()
     for region in regions:
-        region.upgrade_at_once()
+        region.upgrade_at_once(source)
     introduce(*regions)
 
 

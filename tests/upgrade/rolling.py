@@ -38,10 +38,10 @@ class UpgradedCluster(LocalCluster):
         self.gone_back -= {name}
         self._exchange(name, python_of(self._source), sys.executable)
 
-    def upgrade_at_once(self) -> None:
-        """Stop all processes, and start today's on their directories."""
+    def upgrade_at_once(self, source: Path = ROOT) -> None:
+        """Stop all processes, and start today's, or those of a checkout, on their directories."""
         self.stop()
-        self._source = ROOT
+        self._source = source
         self.start(STEP_S)
 
     def go_back(self, name: str) -> None:

@@ -147,9 +147,7 @@ def test_all_is_there_and_no_restore_brings_an_erased_item_back(tmp_path, commit
             key: ["INSERT", "REMOVE", "INSERT"][: 1 + (key not in KEPT) + (key in AGAIN)]
             for key in FIRST
         }
-        checks = quorate(cluster, "doctor")[1]["checks"]
-        [verdict] = (str(each) for each in checks if each["check"] == "encryption")
-        assert ("convert-keys" in verdict, "orders" in verdict) == (True, False), verdict
+        assert quorate(cluster, "encryption")[1]["refusing_scans"] == ["converted"]
         code, report = scrub(cluster, "--indexes")
         assert code == 0, report
         assert quorate(cluster, "backups", "verify")[0] == 0

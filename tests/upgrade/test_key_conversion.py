@@ -1,27 +1,26 @@
-"""A global table of 1.0.0rc1 gets keyed digests, under writes and kills, and equals a model."""
+"""Key conversions that 1.0.0rc2 has begun for tables of 1.0.0rc1 end safely in this release, and equal a model."""
 
 import json
 import random
 import subprocess
-import sys
 import time
 from collections import defaultdict
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import count, groupby
 
 import boto3
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.cluster.harness import CREDENTIALS, ROOT
+from tests.cluster.harness import CREDENTIALS
 from tests.cluster.lineage import shards_of
 from tests.cluster.regions import quorate
 from tests.support.keyed_tables import keep_history
 from tests.support.stored_bytes import found, traces
 from tests.upgrade.load import _index, _schema
 from tests.upgrade.regions import A, B, Region, await_replicas, linked, until, upgrade_at_once
-from tests.upgrade.releases import FIRST_CANDIDATE, check_out
-from tests.upgrade.rolling import STEP_S
+from tests.upgrade.releases import FIRST_CANDIDATE, PREVIOUS, check_out, python_of
+from tests.upgrade.rolling import ORDER, STEP_S
 from tests.upgrade.test_regions import writing
 
 pytestmark = pytest.mark.timeout(1500)
@@ -33,13 +32,12 @@ KEYS = [(customer, order) for customer in CUSTOMERS for order in "abc"]
 TRACES = traces(*({"S": each} for each in (*CUSTOMERS, *GROUPS)))
 NUMBERS = count(1)
 """Each put has its own, so the local index has no equal keys."""
-COMMAND = "encryption", "convert-keys"
 
 
-def create(region):
+def create(region, table=TABLE):
     types = {"pk": "S", "sk": "S", "n": "N", "g": "S"}
     region.db.create_table(
-        TableName=TABLE,
+        TableName=table,
         BillingMode="PAY_PER_REQUEST",
         KeySchema=_schema("pk", "sk"),
         AttributeDefinitions=[{"AttributeName": k, "AttributeType": v} for k, v in types.items()],
@@ -48,7 +46,7 @@ def create(region):
         StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"},
         Tags=[{"Key": "quorate:partitions", "Value": "2"}],
     )
-    await_replicas(TABLE, region)
+    await_replicas(table, region)
 
 
 def key_of(item):
@@ -195,86 +193,170 @@ def doctor_on_encryption(region):
 
 
 def crash(region, role):
-    name = region.processes(role)[0]["name"]
+    """Kill the processes of a role one by one, and start them with today's code."""
+    for name in (each["name"] for each in region.processes(role)):
+        region.kill(name)
+        region.restart(name)
+        region.wait_process_ready(name, STEP_S)
+
+
+@pytest.fixture(scope="module")
+def releases(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("releases")
+    for commit in (FIRST_CANDIDATE, PREVIOUS):
+        check_out(commit, folder / commit)
+    return folder / FIRST_CANDIDATE, folder / PREVIOUS
+
+
+@contextmanager
+def with_plain_keys(folder, source, *flags):
+    """Yield two regions of 1.0.0rc1 with a full global table, a writer for each, and the history of each key."""
+    with linked(Region(folder, A, source, *flags), Region(folder, B, source)) as (a, b):
+        create(a)
+        a.update(TABLE, "Create", b)
+        await_replicas(TABLE, a, b)
+        history = defaultdict(list)
+        writers = [Writer(region, KEYS[n::2], history) for n, region in enumerate((a, b))]
+        for writer in writers:
+            for key in writer.keys:
+                writer.write(key)
+        for region in (a, b):
+            check_table(region, TABLE, newest(history))
+        yield a, b, writers, history
+
+
+def begin_conversion(source, region, table):
+    """Run the command of 1.0.0rc2, which refuses until its own upgrade has ended."""
+    words = "encryption", "convert-keys", table, "--yes", "--timeout=0.1"
+    argv = [python_of(source), "-m", "admin", *words, "--data-dir", str(region.data_dir)]
+
+    def has_begun():
+        ran = subprocess.run(argv, cwd=source, capture_output=True, text=True, check=False)
+        return "in the background" in ran.stderr
+
+    until(has_begun, "the conversion begins")
+
+
+def kill_admin(region):
+    (name,) = (each["name"] for each in region.processes("admin"))
     region.kill(name)
+    return name
+
+
+def restart_old(region, name):
+    region.gone_back |= {name}
     region.restart(name)
     region.wait_process_ready(name, STEP_S)
 
 
-def test_a_global_table_is_converted_under_writes_and_kills(tmp_path):
-    check_out(FIRST_CANDIDATE, source := tmp_path / "old")
-    flags = "--archive-interval", "1"
-    regions = (
-        Region(tmp_path, A, source, "--storage-nodes", "3", *flags),
-        Region(tmp_path, B, source, *flags),
-    )
-    with linked(*regions) as (a, b):
-        create(a)
-        a.update(TABLE, "Create", b)
-        await_replicas(TABLE, a, b)
-        keep_history(a.db, TABLE)
-        history = defaultdict(list)
-        writers = [Writer(region, KEYS[n::2], history) for n, region in enumerate(regions)]
-        for writer in writers:
-            for key in writer.keys:
-                writer.write(key)
-        check_table(a, TABLE, before := newest(history))
-        before_s = restorable_now(a)
-        old_arns = [
-            r.db.describe_table(TableName=TABLE)["Table"]["LatestStreamArn"] for r in regions
-        ]
+def is_ready(region, other, table=TABLE):
+    """Whether a region has heard that another one has a copy, and would commit."""
+    return region.row(table).replication.setting(f"ready@{other.region}")
 
-        upgrade_at_once(a, b)
-        assert found(b.data_dir, TRACES)
-        for region in regions:
-            verdict = doctor_on_encryption(region)
-            assert verdict["state"] == "found"
-            assert "quorate encryption convert-keys" in str(verdict)
-        refused = run(a, *COMMAND)
-        assert (refused.returncode, "--yes" in refused.stderr) == (1, True), refused
+
+def names_of(region, table=TABLE):
+    """Return what a client may hold of a table: its TableId, its stream's ARN, and a position of a Scan."""
+    shown = region.db.describe_table(TableName=table)["Table"]
+    position = region.db.scan(TableName=table, Limit=7)["LastEvaluatedKey"]
+    return shown["TableId"], shown["LatestStreamArn"], position
+
+
+def check_mark(region, position):
+    """The table refuses a position from before its conversion, until an operator allows it."""
+    with pytest.raises(ClientError, match=f"Begin again.*encryption allow-scans {TABLE}"):
+        region.db.scan(TableName=TABLE, ExclusiveStartKey=position)
+    ran = run(region, "encryption", "allow-scans", TABLE, "--yes")
+    assert ran.returncode == 0, ran
+    until(lambda: names_of(region)[2].keys() == {"pk", "sk"}, "positions have only keys")
+
+
+def test_a_region_follows_one_that_has_converted_under_writes_and_kills(tmp_path, releases):
+    first, previous = releases
+    flags = "--storage-nodes", "3", "--archive-interval", "1"
+    with with_plain_keys(tmp_path, first, *flags) as (a, b, writers, history):
+        keep_history(a.db, TABLE)
+        before, before_s = newest(history), restorable_now(a)
+        (_, arn, position), (*_, other_position) = names_of(a), names_of(b)
+        upgrade_at_once(a, b, source=previous)
+        assert found(a.data_dir, TRACES)
 
         with writing(writers):
-            # No region commits while another lacks its copy, so these kills are sure to meet the job.
-            (absent,) = (each["name"] for each in b.processes("admin"))
-            b.kill(absent)
-            until(
-                lambda: "in the background" in run(a, *COMMAND, "--yes", "--timeout=0.1").stderr,
-                "the upgrade has ended, and the conversion begins",
-            )
-            until(lambda: a.row(TABLE).converts_to, "the copy")
-            argv = [sys.executable, "-m", "admin", *COMMAND, "--data-dir", str(a.data_dir)]
-            with subprocess.Popen(argv, cwd=ROOT, stderr=subprocess.PIPE, text=True) as command:
-                is_waiting = any(
-                    line.startswith(f"{TABLE}: being copied") for line in command.stderr
-                )
-                command.kill()
-            assert is_waiting
+            # No region commits while another lacks its copy, nor without an admin.
+            absent = kill_admin(b)
+            begin_conversion(previous, a, TABLE)
+            until(lambda: is_ready(b, a), "the first copy")
+            own = kill_admin(a)
+            restart_old(b, absent)
+            until(lambda: b.row(TABLE).converted_from, "the other region's commit point")
+            until(lambda: not_converting(b), "the other region's end")
+            copy_id = a.row(TABLE).converts_to
             crash(a, "storagenode")
+            a.restart(own)
+            until(lambda: "the upgrade has not ended" in run(a, "jobs").stdout, "the job waits")
+            a.upgrade("router")
             crash(a, "admin")
-            assert not a.row(TABLE).converted_from
-
-            a.kill(down := a.processes("storagenode")[-1]["name"])
-            b.restart(absent)
-            until(lambda: (row := b.row(TABLE)).converts_to or row.converted_from, "the other copy")
-            crash(b, "storagenode")
-            until(lambda: a.row(TABLE).converted_from, "the commit point")
-            # The node that is down still has the old keys, so nothing may report success.
-            ran = run(a, *COMMAND, "--timeout=3")
-            assert (ran.returncode, "old files are not gone" in ran.stderr) == (1, True), ran
-            assert "has not ended" in str(doctor_on_encryption(a))
+            b.upgrade(*ORDER)
+            until(lambda: a.row(TABLE).table_id == copy_id, "the commit point")
             crash(a, "admin")
-            a.restart(down)
-            for region in regions:
-                ran = run(region, *COMMAND)
-                assert ran.returncode == 0, ran
-        for region in regions:
-            assert not found(region.data_dir, TRACES)
+            until(lambda: not_converting(a), "the end")
 
         after = newest(history)
-        for writer, arn in zip(writers, old_arns, strict=True):
-            check_table(writer.region, TABLE, after)
-            check_streams(writer, arn, history)
+        for region in (a, b):
+            check_table(region, TABLE, after)
+            until(lambda r=region: doctor_on_encryption(r)["state"] == "passed", "the doctor")
+            assert not found(region.data_dir, TRACES)
+        check_streams(writers[0], arn, history)
         check_restore(a, "before", before_s, before)
         check_restore(a, "after", restorable_now(a), after)
-        for region in regions:
-            assert doctor_on_encryption(region)["state"] == "passed"
+        check_mark(a, position)
+        check_mark(b, other_position)
+
+
+def not_converting(region):
+    ran = run(region, "jobs")
+    return ran.returncode == 0 and "convert_keys" not in ran.stdout
+
+
+def test_conversions_that_no_region_has_committed_are_given_up(tmp_path, releases):
+    first, previous = releases
+    # The fence of a table with recovery waits for its archive.
+    with with_plain_keys(tmp_path, first, "--archive-interval", "3600") as (a, b, writers, history):
+        items = {key: item_of(key, next(NUMBERS)) for key in KEYS}
+        for table in ("regional", "later"):
+            create(a, table)
+            for item in items.values():
+                a.db.put_item(TableName=table, Item=item)
+        a.update("later", "Create", b)
+        await_replicas("later", a, b)
+        keep_history(a.db, "regional")
+        tables = [(a, "regional"), *((region, t) for region in (a, b) for t in (TABLE, "later"))]
+        before = [names_of(*each) for each in tables]
+        upgrade_at_once(a, b, source=previous)
+
+        with writing(writers):
+            absent = kill_admin(b)
+            for table in (TABLE, "regional"):
+                begin_conversion(previous, a, table)
+            until(lambda: is_ready(b, a), "the first copy")
+            until(lambda: "its archive does not reach" in run(a, "jobs").stdout, "the other copy")
+            a.upgrade(*ORDER)
+            until(lambda: not_converting(a) and not is_ready(b, a), "both are given up")
+
+            restart_old(b, absent)
+            begin_conversion(previous, b, "later")
+            until(lambda: is_ready(a, b) and is_ready(a, b, "later"), "the old region's copies")
+            b.upgrade(*ORDER)
+            until(lambda: not_converting(b), "these are given up too")
+
+        for (region, table), (table_id, arn, position) in zip(tables, before, strict=True):
+            check_table(region, table, newest(history) if table == TABLE else items)
+            *names, newer = names_of(region, table)
+            assert (names, newer.keys()) == ([table_id, arn], {"pk", "sk"})
+            assert table == TABLE or newer == position
+            assert region.db.scan(TableName=table, ExclusiveStartKey=position)["Count"]
+            if table == TABLE:
+                check_streams(writers[region is b], arn, history)
+        a.update("later", "Delete", b)
+        await_replicas("later", a)
+        for region in (a, b):
+            until(lambda r=region: doctor_on_encryption(r)["state"] == "passed", "the doctor")

@@ -54,6 +54,11 @@ READ_BY_1_0_0RC1 = re.compile(
 """What processes said to one another, and only those of 1.0.0rc1 read."""
 OF_KEY_PERMISSIONS = re.compile(r".* (--key-permissions|QUORATE_KEY_PERMISSIONS)\b")
 """What let a cluster serve callers that lack `kms:Decrypt` on a table's key."""
+OF_CONVERT_KEYS = re.compile(
+    r"flag quorate encryption (--allow-scans|--cancel|<action>=convert-keys)$"
+    r"|grpc \S+(ConvertKeys|PlainKeys\.|\.(lists_)?plain_keys |DescribeEncryptionRequest\.is_current )"
+)
+"""`quorate encryption convert-keys`, and what it asked an admin. Storage nodes hide plain keys by themselves."""
 
 
 @pytest.fixture(scope="module")
@@ -70,5 +75,6 @@ def test_what_was_offered_is_still_there(today, kind):
     recorded -= set(filter(OF_PLAIN_ENTRIES.match, recorded))
     recorded -= set(filter(READ_BY_1_0_0RC1.match, recorded))
     recorded -= set(filter(OF_KEY_PERMISSIONS.match, recorded))
+    recorded -= set(filter(OF_CONVERT_KEYS.match, recorded))
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

@@ -225,14 +225,6 @@ class Handover:
             await self._catch_up(copier, partial(together.why_wait, name))
             await self._pause(copier, together.fences[name])
 
-    async def follow(self) -> None:
-        """Return once the target is close behind, and the job has stored that. Raises as `run`."""
-        copier = await self._take_over()
-        await self._catch_up(copier, lambda reason: reason)
-        self.job = await self._around.advance(
-            self.job, Step.COPY, args=copier.progress.args(), reason=waiting_reason(self.job)
-        )
-
     async def _pause(self, copier: Copier, fence: SharedFence) -> None:
         """Do the step `fence`, or go back to `copy`."""
         await fence.barrier("ready")

@@ -50,8 +50,6 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         is_encrypted: Whether encryption at rest is on.
         is_encryption_complete: Whether no item lies in plain text any more.
         key_troubles: A sentence for each key that cannot be used.
-        plain_keys: The tables that have plain keys, and no conversion.
-        converting_keys: The tables whose key conversion has not ended, each with its progress.
         tables: The users' tables.
         cluster_backups: How many finished ones there are.
         verified_backup_age_s: The age of the newest of them that was verified and found whole; None without one.
@@ -70,8 +68,6 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     is_encrypted: bool = False
     is_encryption_complete: bool = False
     key_troubles: tuple[str, ...] = ()
-    plain_keys: tuple[str, ...] = ()
-    converting_keys: tuple[str, ...] = ()
     tables: tuple[TableFacts, ...] = ()
     cluster_backups: int = 0
     verified_backup_age_s: float | None = None
@@ -119,14 +115,6 @@ def catalog_facts(
         is_encrypted=status.encryption.is_on,
         is_encryption_complete=status.encryption.is_complete,
         key_troubles=tuple(status.encryption.troubles),
-        plain_keys=tuple(
-            each.table_name for each in status.encryption.plain_keys if not each.is_converting
-        ),
-        converting_keys=tuple(
-            f"{each.table_name} is {each.progress}"
-            for each in status.encryption.plain_keys
-            if each.is_converting
-        ),
         tables=tuple(tables),
         cluster_backups=len(backups),
         verified_backup_age_s=None if newest_ms is None else (now_ms - newest_ms) / 1000,

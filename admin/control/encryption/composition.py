@@ -132,15 +132,9 @@ class EncryptionFeature(Feature):
         return state
 
     async def describe(
-        self, request: admin_pb2.DescribeEncryptionRequest, context: Any = None
+        self, request: admin_pb2.DescribeEncryptionRequest
     ) -> admin_pb2.EncryptionState:
         """Return the state. With `lists_keys`, add what needs each key, for which the whole cluster is asked."""
-        if request.is_current:
-            try:
-                await self._catalog.fetch(EncryptionRow, CLUSTER)
-                await self._catalog.catch_up()
-            except CatalogUnavailable as error:
-                await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")
         if not request.lists_keys:
             return self.state()
         keys, troubles = await self.accountant.account(request.wait_s)

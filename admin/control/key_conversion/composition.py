@@ -13,7 +13,7 @@ from catalog.job_kinds import CONVERT_KEYS, JobKind
 
 
 class KeyConversionFeature(Feature):
-    """Converts tables with plain keys."""
+    """Converts the keys of replicas."""
 
     def __init__(self, context: AdminContext, partitions: PartitionLifecycle) -> None:
         platform = context.platform

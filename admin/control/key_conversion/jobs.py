@@ -10,7 +10,8 @@
 Before the commit point the job can be undone at any moment (`requests.undoing_writes`). It undoes itself if the
 table is deleted, or changes in a way that the copy cannot follow.
 
-A replica of a global table stays in `copy` until the copies of all regions are close behind (`regions`).
+An operator of 1.0.0rc2 could begin the job for any table with plain keys. That one is undone too, unless another
+region has committed: storage nodes hide such keys themselves, and then no client notices anything.
 """
 
 import logging
@@ -25,12 +26,12 @@ from admin.control.conversions.together import Together
 from admin.control.jobs import NotYet, Waits
 from admin.control.key_conversion.commit import commit_writes
 from admin.control.key_conversion.disks import why_no_room, why_not_erased
-from admin.control.key_conversion.regions import at_commit_point, ready_writes, why_not_ready
+from admin.control.key_conversion.regions import at_commit_point
 from admin.control.key_conversion.requests import has_committed, undoing_writes
 from admin.control.nodes import StorageNodes
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.cluster_version import Version
-from catalog.global_tables.key_secrets import unready_regions, wanted_secret
+from catalog.global_tables.key_secrets import wanted_secret
 from catalog.job_kinds import BULK_PUT, DELETE_TABLE, RECOVER_TABLE, Step
 from catalog.rows import JobRow
 from catalog.strong_tables.archives import why_fence_must_wait
@@ -45,9 +46,6 @@ COPYING_MAX: Final = 4
 """Tables that are copied at a time. Each keeps a slot of the job runner, and needs room for its copy."""
 COMMIT_ATTEMPTS: Final = 10
 """How often the commit point is tried behind one fence, while other writers change its rows."""
-FOLLOW_S: Final = 10.0
-"""Interval at which a copy catches up while it waits for other regions. They may copy other tables first, so it
-holds no slot in between."""
 
 
 class KeyConversionJobs:
@@ -59,7 +57,6 @@ class KeyConversionJobs:
         """Create the handler. Both clusters of `around` are the admin's own."""
         self._around = around
         self._catalog = around.regional.catalog
-        self._follows_at: dict[int, float] = {}
         self._nodes = nodes
         self._partitions = partitions
         self._copying: set[int] = set()
@@ -81,10 +78,6 @@ class KeyConversionJobs:
             return await self._around.advance(job, Step.COPY, lifted)
         if not copy.is_opened:
             raise Waits("the partitions of its copy are being opened")
-        follows_at = self._follows_at.pop(table.table_id, 0.0)
-        if (unready := unready_regions(table)) and self._around.now() < follows_at:
-            self._follows_at[table.table_id] = follows_at
-            raise Waits(f"{', '.join(unready)} has not copied its replica yet")
         if len(self._copying) >= COPYING_MAX:
             raise Waits("other tables are being converted")
         self._copying.add(table.table_id)
@@ -112,11 +105,10 @@ class KeyConversionJobs:
         copy: TableDescription | None,
         reason: str,
     ) -> None:
-        """Give the conversion up. A replica begins another one."""
+        """Give the conversion up. A replica that needs one begins another."""
         await self._catalog.write(undoing_writes(job, table, copy, self._around.now_ms()))
-        self._follows_at.pop(job.table_id, None)
         log.warning(
-            "a table keeps its plain keys", extra={"table": job.table_name, "reason": reason}
+            "a key conversion is given up", extra={"table": job.table_name, "reason": reason}
         )
 
     async def _fetch_rows(
@@ -130,8 +122,6 @@ class KeyConversionJobs:
         self, job: JobRow, table: TableDescription, copy: TableDescription
     ) -> JobRow:
         handover = Handover(self._around, job, table, copy, lambda: self._why_wait(job))
-        if unready_regions(table):
-            return await self._follow(handover)
         # Transactions can have tables with keys of both forms, so no other table needs to share the fence.
         await handover.run(Together(tuple))
         for _ in range(COMMIT_ATTEMPTS):
@@ -144,8 +134,6 @@ class KeyConversionJobs:
             # A backup may have begun just before the fence, and could never end behind it. None begins later.
             await self._catalog.catch_up()
             if why_fence_must_wait(self._catalog.view, fenced, job.created_ms):
-                return handover.job
-            if unready_regions(fenced):
                 return handover.job
             try:
                 return await self._commit(handover.job, fenced, filled, no_job(bulk_put))
@@ -186,23 +174,6 @@ class KeyConversionJobs:
         renamed = replace(repair, table_name=table.name, version=repair.version + 1)
         return await self._commit(job, table, copy, update(renamed))
 
-    async def _follow(self, handover: Handover) -> JobRow:
-        """Bring a replica's copy close behind, and tell the other regions when that is so for the first time."""
-        await handover.follow()
-        job = handover.job
-        table, copy = await self._fetch_rows(job)
-        if table is None or table.replication is None or _why_given_up(job, table, copy):
-            return job
-        if table.replication.region in unready_regions(table):
-            reports = await Side(self._around.regional, table).survey()
-            if reason := why_not_ready(table, reports.values()):
-                raise Waits(reason)
-            job = await self._around.advance(
-                job, Step.COPY, ready_writes(table, self._around.now_ms())
-            )
-        self._follows_at[table.table_id] = self._around.now() + FOLLOW_S
-        return job
-
     def _why_wait(self, job: JobRow) -> str:
         """Return which change of the table the fence waits for. Raises `NotYet` if the job is to be undone."""
         tables = self._catalog.view.tables
@@ -228,9 +199,7 @@ def _why_unsettled(table: TableDescription, bulk_put: JobRow | None) -> str:
     """Return which work on a table's own partitions must end before they are replaced; empty if there is none."""
     if bulk_put is not None:
         return "a bulk put is writing to it"
-    # A replica may be UPDATING for another region, which waits for this conversion.
-    is_updating = table.status != "ACTIVE" and table.replication is None
-    return why_unsettled(table) or ("it is being updated" if is_updating else "")
+    return why_unsettled(table)
 
 
 def _copy_name(job: JobRow) -> str:
@@ -245,6 +214,6 @@ def _why_given_up(
         return "it was deleted"
     if copy is None or copy.status == "DELETING" or table.converts_to != copy.table_id:
         return "its copy is gone"
-    if table.replication is not None and wanted_secret(table) != copy.key_schema.secret:
-        return "its regions have agreed on other keys"
+    if wanted_secret(table) != copy.key_schema.secret:
+        return "no other region has the copy's keys"
     return why_copy_is_useless(table, copy)

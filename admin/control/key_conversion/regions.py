@@ -18,21 +18,17 @@ from catalog.global_tables.key_secrets import (
     Inheritance,
     committed_replica,
     wanted_secret,
-    with_copy_ready,
-    with_secret_proposed,
 )
-from catalog.global_tables.membership import replication_of
-from catalog.global_tables.repairs import horizon_us
 from catalog.jobs import replication_job, sharing_job
 from catalog.rows import NEXT_TABLE_ID, SettingRow
 from catalog.tables.table_descriptions import TableDescription
 from proto.wire.copy_messages import CopyReport
-from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
+from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert
 
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 3.0
-"""Seconds between two attempts to begin a conversion that must wait, as for the end of an upgrade."""
+"""Seconds between two attempts to begin a conversion that must wait, as for a KMS key."""
 _UUID_BYTES: Final = 16
 
 
@@ -66,7 +62,7 @@ class ReplicaConversions(Reconciler):
         view = self._catalog.view
         for table in [each for each in view.tables.values() if _is_due(each)]:
             secret = wanted_secret(table)
-            if secret is None or why_no_copy(view, table):
+            if secret is None or why_no_copy(table):
                 continue
             counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
             uuid = str(UUID(bytes=self._random_bytes(_UUID_BYTES), version=4))
@@ -80,32 +76,6 @@ class ReplicaConversions(Reconciler):
 
 def _is_due(table: TableDescription) -> bool:
     return table.serves_items and not table.converts_to and wanted_secret(table) is not None
-
-
-def why_not_ready(table: TableDescription, reports: Collection[CopyReport]) -> str:
-    """Return what a replica's old partitions must do before any region commits; empty if nothing."""
-    if table.awaits_copy or any(each.repairs.awaits_items for each in reports):
-        return "it is being filled from other regions"
-    # The copy knows of forgotten deletions only by the horizon, and 0.x forgot them without one.
-    horizon = horizon_us(replication_of(table))
-    if any((1 if each.forgotten_us is None else each.forgotten_us) > horizon for each in reports):
-        return "the horizon does not cover its forgotten deletions yet"
-    return ""
-
-
-def proposing_writes(table: TableDescription, secret: bytes, now_ms: int) -> list[RowWrite]:
-    """Return the writes that ask all regions of a table, which has passed `why_not_convertible`, to convert it."""
-    return _shared(with_secret_proposed(table, secret, now_ms), now_ms)
-
-
-def ready_writes(table: TableDescription, now_ms: int) -> list[RowWrite]:
-    """Return the writes that tell the other regions that this one's copy is close behind."""
-    return _shared(with_copy_ready(table, now_ms), now_ms)
-
-
-def _shared(changed: TableDescription, now_ms: int) -> list[RowWrite]:
-    changed = replace(changed, version=changed.version + 1)
-    return [update(changed), insert(sharing_job(changed, now_ms))]
 
 
 def at_commit_point(

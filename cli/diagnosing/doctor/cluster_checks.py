@@ -265,16 +265,6 @@ def check_encryption(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
     elif not facts.is_encryption_complete:
         advice = "Wait for the work that `quorate encryption` lists."
         yield Finding("", "some items or their keys still lie in plain text", advice)
-    if facts.is_encrypted and facts.plain_keys:
-        text = (
-            f"the partition keys of {counted(len(facts.plain_keys), 'table')} are readable on disk"
-        )
-        advice = "Choose a quiet time, and run `quorate encryption convert-keys`."
-        yield Finding("", text, advice, some(facts.plain_keys))
-    if facts.is_encrypted and facts.converting_keys:
-        text = f"the key conversion of {counted(len(facts.converting_keys), 'table')} has not ended"
-        advice = "`quorate encryption convert-keys` waits for it."
-        yield Finding("", text, advice, some(facts.converting_keys, "; "))
     if facts.key_troubles:
         advice = "Enable the key again, or repair the way to its service. `quorate encryption` says more."
         yield Finding("", "a key cannot be used", advice, some(facts.key_troubles, "; "))

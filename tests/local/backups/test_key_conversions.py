@@ -1,7 +1,6 @@
 """A table's past from before its key conversion: it stays readable, and is deleted in its time."""
 
 import json
-import os
 from dataclasses import replace
 from types import SimpleNamespace
 from uuid import uuid4
@@ -11,11 +10,9 @@ import pytest
 from admin.control.cluster_backups.choice import Source
 from admin.control.cluster_backups.newest_access import lacking_tables
 from admin.control.cluster_backups.stored import KnownTable
-from admin.control.key_conversion.requests import starting_writes
 from catalog.backups.rows import ArchiveRow, Moment
 from catalog.cluster_backups.settings import Attachments
 from catalog.cluster_backups.triggers import TableCopy, planned_triggers
-from catalog.rows import NEXT_TABLE_ID, SettingRow
 from catalog.tables.table_descriptions import StreamSetting
 from catalog.triggers.rows import MappingRow
 from cli.backups.past import PastUnreadable
@@ -41,6 +38,7 @@ from tests.local.rewinding.past.reading import reading
 from tests.local.strong_tables import test_backups_across_clusters as strong
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.modelled_cluster import table_row
+from tests.support.plain_keys import convert_keys
 
 ONLY_A = {
     "FilterSpecification": {
@@ -55,21 +53,10 @@ async def plain_and_recoverable(db):
         await recoverable(db)
 
 
-async def begin_conversion(db):
-    catalog = admin_of(db).catalog
-    new = {"uuid": str(uuid4()), "secret": os.urandom(32), "now_ms": int(db.now() * 1000)}
-
-    async def plan():
-        table = await catalog.fetch_table("items")
-        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
-        return starting_writes(catalog.view, table, counter, **new), table
-
-    return await catalog.change(plan, 10)
-
-
 async def convert(db):
     """Convert the keys of `items`, and return its old row once the new one has a window."""
-    old, catalog = await begin_conversion(db), admin_of(db).catalog
+    catalog = admin_of(db).catalog
+    old = await convert_keys(catalog, "items", db.now())
 
     def has_window(view):
         table = view.tables["items"]

@@ -13,7 +13,7 @@ from router.main import endpoints_of
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
 from tests.local.database import HERE, on_loop
-from tests.local.encryption.test_key_conversion import commit, convert, with_orders
+from tests.local.encryption.test_key_conversion import allow_scans, commit, with_orders
 from tests.support import dax
 from tests.support.ports import free_ports
 
@@ -37,7 +37,7 @@ async def test_dax_refuses_scans_of_a_table_until_they_are_allowed_and_those_of_
             if is_allowed:
                 assert scan(client) == list(range(20))
             else:
-                with pytest.raises(ClientError, match=r"Begin again.*--allow-scans"):
+                with pytest.raises(ClientError, match=r"Begin again.*allow-scans"):
                     scan(client)
 
     flags = ("--http-port=0", "--grpc-port=0", f"--dax-ports={free_ports(1)[0]}")
@@ -58,7 +58,7 @@ async def test_dax_refuses_scans_of_a_table_until_they_are_allowed_and_those_of_
             url = made["Cluster"]["ClusterDiscoveryEndpoint"]["URL"]
             await database.advance(400)
             await asyncio.to_thread(check, url, False)
-            await convert(cluster, "orders", "--allow-scans", "--yes")
+            await allow_scans(cluster, "orders", "--yes")
             await asyncio.to_thread(check, url, True)
         finally:
             await endpoints.stop(0)

@@ -1,4 +1,4 @@
-"""`quorate encryption convert-keys`: what a table keeps, and what its clients notice."""
+"""A key conversion of a table with items: what it keeps, what its clients notice, and `allow-scans`."""
 
 import asyncio
 import io
@@ -6,27 +6,29 @@ import json
 import threading
 from base64 import b64decode
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import fields
+from dataclasses import fields, replace
 
 import pytest
 
+from admin.control.conversions.handover import Handover
 from admin.control.key_conversion import jobs
 from admin.control.key_conversion.commit import commit_writes
 from admin.control.tables.partitions import ROWS_PER_WRITE
 from admin.triggers.targets import destinations
 from catalog.fates import IN_CONVERSION, InConversion
+from catalog.job_kinds import Step
 from catalog.kms.encryption_rows import TableKeysRow
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from catalog.rows import JobRow
 from catalog.triggers.rows import DestinationRow
-from cli.access import encryption, key_conversion
+from cli.access import encryption
 from cli.base.failures import CommandFailed
 from cli.main import build_parser
 from datamodel.limits import GLOBAL_INDEXES_MAX
-from proto.admin_pb2 import ConvertKeysRequest
 from runtime.cluster.catalog import WriteConflict
 from runtime.cluster.catalog_view import CatalogView
 from services.triggers.destinations import ALIVE_MAX, LISTED_MAX
+from tests.local.backups.bucket_jobs import kill_jobs
 from tests.local.backups.everything import (
     KINESIS,
     OLD_KEY,
@@ -42,7 +44,12 @@ from tests.local.encryption.keyed import keyed
 from tests.simulation.patching import mutated
 from tests.support import triggers
 from tests.support.keyed_tables import back_up, definition, settled
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import (
+    begin_conversion,
+    convert_keys,
+    finishing_conversions,
+    plain_keys,
+)
 from tests.support.servers.kafka_broker import PRODUCE, kafka_broker
 from tests.support.waiting import until
 
@@ -51,21 +58,21 @@ POLICY = policy(Resource=ARN, Principal={"AWS": ACCOUNT})
 G = {"g": {"S": "x"}}
 
 
-async def convert(cluster, *arguments, err=None):
-    out, err = io.StringIO(), err or io.StringIO()
-    flags = build_parser().parse_args(["encryption", "convert-keys", *arguments])
-    with mutated([(key_conversion, "POLL_S", 0.02)]):
-        code = await asyncio.to_thread(encryption.run_at, cluster._target, flags, out, err)
+async def allow_scans(cluster, *arguments):
+    out, err = io.StringIO(), io.StringIO()
+    flags = build_parser().parse_args(["encryption", "allow-scans", *arguments])
+    code = await asyncio.to_thread(encryption.run_at, cluster._target, flags, out, err)
     await cluster.database.router(HERE).catalog.catch_up()
     return Ran(code, out.getvalue(), err.getvalue())
 
 
+async def begin(cluster, name="orders"):
+    await begin_conversion(cluster.admin.catalog, name, cluster.database.now())
+
+
 async def commit(cluster, name="orders"):
     """Convert a table, and return as soon as it is ACTIVE under its new id."""
-    await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name=name), None)
-    await cluster.until(
-        lambda view: (table := view.tables[name]).converted_from and table.status == "ACTIVE"
-    )
+    await convert_keys(cluster.admin.catalog, name, cluster.database.now())
     await cluster.database.router(HERE).catalog.catch_up()
 
 
@@ -208,7 +215,7 @@ async def test_kafka_gets_the_rest_of_its_snapshot_and_then_the_changes_of_both_
             await cluster.put("orders", "a", n={"N": "2"})
             await cluster.until(lambda view: "its streaming destination" in str(view.jobs))
             may_send.set()
-            assert (await convert(cluster)).code == 0
+            await cluster.until(lambda view: not view.jobs)
             await until(lambda: any(b'"n":2' in value for _, value in broker.committed), 120)
     sent = [json.loads(value) for _, value in broker.committed]
     assert {each["after"]["pk"] for each in sent if each["op"] == "r"} >= set("012345")
@@ -260,47 +267,50 @@ async def with_orders(folder, count=0, *flags):
 
 
 @on_loop
-async def test_the_command_needs_consent_and_a_table(tmp_path):
+async def test_allowing_scans_needs_consent_and_a_table(tmp_path):
     async with with_orders(tmp_path, 3) as cluster:
-        view = cluster.admin.catalog.view
-        await cluster.table("modern")
-        assert "READABLE ON DISK: orders. Run `quorate encryption convert-keys`" in (
-            await cluster.said("encryption")
-        )
-        with pytest.raises(CommandFailed, match=r"keys of orders\..*TableId.*give --yes"):
-            await convert(cluster)
+        assert (await allow_scans(cluster, "orders", "--yes")).code == 0, "it has no mark"
+        await commit(cluster)
+        with pytest.raises(CommandFailed, match=r"orders would miss.*give --yes"):
+            await allow_scans(cluster, "orders")
         for wrong in ("missing", "~orders~1", ""):
-            ran = await convert(cluster, "orders", wrong, "--yes")
+            ran = await allow_scans(cluster, wrong, "--yes")
             assert (ran.code, ran.err) == (1, f"quorate: table {wrong}: there is no such table\n")
-        assert (await convert(cluster, "modern")).code == 0
-        assert not view.tables["orders"].converts_to
-
-        ran = await convert(cluster, "--yes")
-        assert (ran.code, "READABLE" in ran.out, "not ended" in ran.out) == (0, False, False), ran
-        assert view.tables["orders"].key_schema.secret
-        assert not view.jobs
-        assert await cluster.keys("orders") == ["0", "1", "2"]
-        assert (await convert(cluster, "orders")).code == 0
-        assert "no way back" in (await convert(cluster, "orders", "--cancel")).err
+        assert cluster.admin.catalog.view.tables["orders"].may_have_old_scans
 
 
+@pytest.mark.parametrize(
+    "more", [(), ("orders", "--yes"), ("orders", "--allow-scans"), ("--cancel",)]
+)
+def test_a_script_that_converts_keys_is_told_what_to_do(capsys, more):
+    with pytest.raises(SystemExit, match="2"):
+        build_parser().parse_args(["encryption", "convert-keys", *more])
+    assert "hide the keys of all tables by themselves. Remove the call" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("step", [Step.COPY, Step.FENCE])
 @on_loop
-async def test_an_interrupted_command_is_run_again_and_a_cancelled_one_fails(tmp_path):
-    async with with_orders(tmp_path, 3) as cluster:
+async def test_a_conversion_that_no_region_needs_is_given_up_and_no_client_notices(tmp_path, step):
+    async def stand(*_):
+        has_stood.set()
+        await asyncio.Event().wait()
+
+    has_stood = asyncio.Event()
+    place = "_catch_up" if step == Step.COPY else "_compare_counts"
+    async with with_orders(tmp_path, 20) as cluster:
         view = cluster.admin.catalog.view
-        with mutated([(jobs, "COPYING_MAX", 0)]):
-            ran = await convert(cluster, "--yes", "--timeout=0.01")
-            assert (ran.code, "goes on in the background" in ran.err) == (1, True), ran
-            assert "has not ended: orders is being copied" in await cluster.said("encryption")
-            watching = asyncio.create_task(convert(cluster, err=(told := io.StringIO())))
-            await until(lambda: "orders: being copied" in told.getvalue(), 120)
-            assert (await convert(cluster, "orders", "--cancel")).code == 0
-            assert (await watching).code == 1
-            await cluster.until(lambda view: not view.jobs)
-            assert not view.tables["orders"].key_schema.secret
-            await convert(cluster, "--yes", "--timeout=0.01")
-        assert (await convert(cluster)).code == 0
-        assert await cluster.keys("orders", IndexName="byg") == ["0", "1", "2"]
+        before, first = view.tables["orders"], await page(cluster, "table")
+        second = await page(cluster, "table", first)
+        with finishing_conversions(), mutated([(Handover, place, stand)]):
+            await begin(cluster)
+            await until(has_stood.is_set, 120)
+        assert view.tables["orders"].is_fenced == (step == Step.FENCE)
+        await kill_jobs(cluster.database)  # an admin of this release takes over
+        await cluster.until(lambda view: not view.jobs and "~" not in "".join(view.tables))
+        after = view.tables["orders"]
+        assert after == replace(before, version=after.version, rules_version=after.rules_version)
+        assert await page(cluster, "table", first) == second
+        await cluster.put("orders", "later")
 
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["before the commit", "after it"])
@@ -400,24 +410,27 @@ async def test_segments_and_bare_keys_are_refused_until_an_operator_allows_them(
         found = await cluster.call("Scan", TableName="orders", Segment=number, TotalSegments=total)
         return [int(item["pk"]["S"]) for item in found["Items"]]
 
-    allow = "orders", "--allow-scans"
     async with with_orders(tmp_path, 20) as cluster:
         token = await page(cluster, "select")
         assert await segment(0)
-        assert "not converted yet" in (await convert(cluster, *allow, "--yes")).err
-        ran = await convert(cluster, "orders", "--yes")
-        assert "refuse parallel Scans and bare start keys: orders" in ran.out
-        with pytest.raises(CommandFailed, match="without an error"):
-            await convert(cluster, *allow)
-        with pytest.raises(Refused, match=r"ValidationException.*in all of them.*--allow-scans"):
+        with finishing_conversions():
+            with mutated([(jobs, "COPYING_MAX", 0)]):
+                await begin(cluster)
+                assert "can still begin" in (await allow_scans(cluster, "orders", "--yes")).err
+            await cluster.until(lambda view: view.tables["orders"].converted_from and not view.jobs)
+        said = await cluster.said("encryption")
+        assert "refuse parallel Scans and bare start keys: orders" in said
+        with pytest.raises(
+            Refused, match=r"ValidationException.*in all of them.*allow-scans orders"
+        ):
             await segment(1)
         assert len(await segment(0, 1)) == 20
         marked = await page(cluster, "table")
         bare = {"LastEvaluatedKey": {"pk": marked["Items"][-1]["pk"]}}
-        with pytest.raises(Refused, match=r"ValidationException.*--allow-scans"):
+        with pytest.raises(Refused, match=r"ValidationException.*allow-scans orders"):
             await page(cluster, "table", bare)
 
-        ran = await convert(cluster, *allow, "--yes")
+        ran = await allow_scans(cluster, "orders", "--yes")
         assert ran.code == 0
         assert sorted(await segment(0) + await segment(1)) == list(range(20))
         assert (await page(cluster, "table"))["LastEvaluatedKey"] == bare["LastEvaluatedKey"]

@@ -9,14 +9,25 @@ from cli.base.failures import CommandFailed
 from cli.client import staging
 from datamodel.api.table_names import TABLE_ID_HEADER
 from datamodel.copy_marks import Mark
-from proto.admin_pb2 import ConvertKeysRequest
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, Refused, on_loop
-from tests.local.encryption.test_key_conversion import ARN, commit, convert, page, with_orders
+from tests.local.encryption.test_key_conversion import (
+    ARN,
+    allow_scans,
+    begin,
+    commit,
+    page,
+    with_orders,
+)
 from tests.local.items.served import Served, values
 from tests.local.strong_tables.in_process import three_regions
 from tests.simulation.patching import mutated
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import (
+    begin_conversion,
+    convert_keys,
+    finishing_conversions,
+    plain_keys,
+)
 from tests.support.strong_tables import THERE, strong_request
 
 
@@ -88,7 +99,7 @@ async def test_a_read_that_names_its_table_id_needs_no_mark_and_never_spans_a_co
         table = (await cluster.call("DescribeTable", TableName="orders"))["Table"]
         for is_allowed in (False, True):
             if is_allowed:
-                await convert(cluster, "orders", "--allow-scans", "--yes")
+                await allow_scans(cluster, "orders", "--yes")
             for later in (
                 {"Segment": 1, "TotalSegments": 2},
                 {"ExclusiveStartKey": {"pk": {"S": "0"}}},
@@ -104,11 +115,9 @@ async def test_a_later_replica_refuses_an_old_position_too(is_strong):
     async with three_regions() as db:
         with plain_keys():
             await db.create()
-        api, catalog = db._instance.regions[HERE].admin.api, db.router(HERE).catalog
-        await api.ConvertKeys(ConvertKeysRequest(table_name="items"), None)
-        assert await catalog.wait_for(
-            lambda view: view.tables["items"].converted_from and not view.jobs, 60
-        )
+        catalog = db.router(HERE).catalog
+        await convert_keys(catalog, "items", db.now())
+        assert await catalog.wait_for(lambda view: not view.jobs, 60)
         replica = {"TableName": "items", "ReplicaUpdates": [{"Create": {"RegionName": THERE}}]}
         await db.call("UpdateTable", **(strong_request("items") if is_strong else replica))
         assert await db.router(THERE).catalog.wait_for(
@@ -157,8 +166,8 @@ async def test_a_query_of_an_index_without_equal_keys_goes_on_unmarked(tmp_path)
 @on_loop
 async def test_no_request_reaches_the_copy(tmp_path):
     async with with_orders(tmp_path, 3) as cluster:
-        with mutated([(jobs, "COPYING_MAX", 0)]):
-            await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name="orders"), None)
+        with finishing_conversions(), mutated([(jobs, "COPYING_MAX", 0)]):
+            await begin(cluster)
             await cluster.until(lambda view: any(each.is_opened for each in view.tables.values()))
             await cluster.database.router(HERE).catalog.catch_up()
             (name,) = (each for each in cluster.admin.catalog.view.tables if "~" in each)
@@ -192,13 +201,11 @@ async def test_a_table_gets_no_replica_until_its_conversion_has_ended():
     async with three_regions() as db:
         with plain_keys():
             await db.create()
-        api, catalog = db._instance.regions[HERE].admin.api, db.router(HERE).catalog
-        with mutated([(jobs, "COPYING_MAX", 0)]):
-            await api.ConvertKeys(ConvertKeysRequest(table_name="items"), None)
+        catalog = db.router(HERE).catalog
+        with finishing_conversions(), mutated([(jobs, "COPYING_MAX", 0)]):
+            await begin_conversion(catalog, "items", db.now())
             for request in (replica, strong_request("items")):
                 with pytest.raises(Refused, match=r"ResourceInUseException.*being converted"):
                     await db.call("UpdateTable", **request)
-        assert await catalog.wait_for(
-            lambda view: view.tables["items"].converted_from and not view.jobs, 60
-        )
+        assert await catalog.wait_for(lambda view: not view.jobs, 60)
         await db.call("UpdateTable", **replica)

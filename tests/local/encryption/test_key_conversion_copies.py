@@ -1,4 +1,4 @@
-"""The copy of a key conversion: under a KMS key, with a vector index, on full disks, and beside a backup."""
+"""The copy of a key conversion: under a KMS key, with a vector index, and beside a backup."""
 
 import asyncio
 from contextlib import contextmanager
@@ -7,27 +7,30 @@ import pytest
 
 from admin.control.conversions import handover
 from admin.control.conversions.sides import Side
-from admin.control.key_conversion import disks
-from admin.control.placing.space import Space
 from catalog.backups.rows import BackupRow
 from catalog.global_tables.waiting import waiting_reason
 from catalog.job_kinds import CREATE_BACKUP
 from catalog.kms.encryption_rows import TableKeysRow
-from proto.admin_pb2 import ConvertKeysRequest
 from tests.local.backups.everything import OLD_KEY
 from tests.local.database import Refused, on_loop
 from tests.local.encryption.keyed import keyed
-from tests.local.encryption.test_key_conversion import commit, convert, with_orders
+from tests.local.encryption.test_key_conversion import begin, commit, with_orders
 from tests.simulation.patching import mutated
 from tests.support import vectors
 from tests.support.keyed_tables import under
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import finishing_conversions, plain_keys
 from tests.support.waiting import until
 
 
 @contextmanager
 def no_fence():
     with mutated([(handover, "why_fence_must_wait", lambda *_: "a test")]):
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _finishing():
+    with finishing_conversions():
         yield
 
 
@@ -40,14 +43,14 @@ async def test_the_kms_key_protects_the_copy_from_its_first_item(tmp_path):
         await cluster.settle()
         write = Side.write
 
-        async def noting(side, *rest):
+        async def noting(side, *rest, **more):
             copy_id = view.tables["orders"].converts_to
             supplied.append(copy_id in cluster.admin.encryption._reconciler.supplied_tables)
             assert view.rows(TableKeysRow)[str(copy_id)].keys[-1].kms_key.arn == key
-            await write(side, *rest)
+            await write(side, *rest, **more)
 
         with mutated([(Side, "write", noting)]), no_fence():
-            await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name="orders"), None)
+            await begin(cluster)
             await until(lambda: supplied, 120)
             with pytest.raises(Refused, match=r"ResourceInUseException.*KMS key of table orders"):
                 await cluster.call(
@@ -57,7 +60,7 @@ async def test_the_kms_key_protects_the_copy_from_its_first_item(tmp_path):
             await until(lambda: any(key in waiting_reason(job) for job in view.jobs.values()), 120)
         assert all(supplied)
         await cluster.call("KMS.EnableKey", KeyId=key)
-        assert (await convert(cluster, "orders")).code == 0
+        await cluster.until(lambda view: view.tables["orders"].converted_from and not view.jobs)
         await cluster.settle()
         assert await cluster.keys("orders") == ["a", "b"]
 
@@ -74,15 +77,6 @@ async def test_a_vector_index_is_copied(tmp_path):
         await commit(cluster, "items")
         answer = await cluster.call("SearchVectors", **vectors.search([8.9, 0], TopK=3))
         assert vectors.keys(answer) == ["k9", "k8", "k7"]
-
-
-@on_loop
-async def test_the_command_refuses_a_table_whose_copy_has_no_room(tmp_path):
-    async with with_orders(tmp_path, 3) as cluster:
-        with mutated([(disks, "space_of", lambda _: Space(1_500, 1_000))]):
-            ran = await convert(cluster, "--yes")
-        assert (ran.code, "has no room for its copy" in ran.err) == (1, True), ran
-        assert not cluster.admin.catalog.view.tables["orders"].converts_to
 
 
 @on_loop
@@ -112,7 +106,7 @@ async def test_a_backup_that_begins_just_before_the_fence_ends_and_none_begins_b
                 refusals.append(str(error))
 
         with mutated([(handover.Handover, "_fence_and_drain", overtaken)]):
-            assert (await convert(cluster, "--yes", "--timeout=60")).code == 0
+            await commit(cluster)
         await backups[0]
         assert [row.status for row in view.rows(BackupRow).values()] == ["AVAILABLE"]
         assert len(refusals) == 2, "the first fence was lifted for the backup"

@@ -10,12 +10,11 @@ import pytest
 
 from admin.admin_api import AdminServer
 from cli.main import main
-from proto.admin_pb2 import ConvertKeysRequest
 from runtime.history.table import Record
 from services.usage.months import month_of
 from tests.local.advice.past import running_past
 from tests.local.database import HERE, INDEX, THERE, Refused, on_loop, started
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import convert_keys, plain_keys
 
 ARN = f"arn:aws:dynamodb:{HERE}:000000000000:table/items"
 PROVISIONED = {
@@ -127,15 +126,7 @@ async def test_a_table_stays_one_row_through_a_key_conversion():
             await db.create(**PROVISIONED)
         await db.put("a")
         await db.advance(0)
-        await db._instance.regions[HERE].admin.api.ConvertKeys(
-            ConvertKeysRequest(table_name="items"), None
-        )
-        assert await db.router(HERE).catalog.wait_for(
-            lambda view: (
-                (table := view.tables["items"]).converted_from and table.status == "ACTIVE"
-            ),
-            120,
-        )
+        await convert_keys(db.router(HERE).catalog, "items", db.now())
         await db.put("b")
         await db.advance(600)
         answer = json.loads((await usage(db, "--json"))[1])

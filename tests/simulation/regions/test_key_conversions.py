@@ -1,28 +1,32 @@
-"""The secret of a global table: new replicas get it, joining tables take it, and plain keys are converted to it."""
+"""A global table's secret: new replicas get it, joining tables take it, and plain keys follow another region's."""
 
+import json
 from collections import Counter
+from dataclasses import replace
 from functools import partial
 from unittest import mock
 
 import pytest
 
-from admin.control.conversions import copier
-from admin.control.key_conversion import jobs
+from admin.control.conversions import copier, handover
 from catalog.global_tables.disassociation import is_protected_from_disassociation
-from catalog.global_tables.key_secrets import unready_regions, wanted_secret
+from catalog.global_tables.shared_settings import with_settings
 from catalog.job_kinds import CONVERT_KEYS
+from catalog.jobs import sharing_job
+from runtime.cluster.catalog import insert, update
 from storagenode.engines.engine import tombstone_range
 from tests.simulation.clusters.copies import call, contents, put
+from tests.simulation.parts import finish
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import TABLE, play
 from tests.support.plain_keys import plain_keys
 
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+SECRET = bytes(range(32))
 
 
 @pytest.fixture(autouse=True)
 def _short_rounds(monkeypatch):
-    monkeypatch.setattr(jobs, "FOLLOW_S", 5.0)
     monkeypatch.setattr(copier, "ROUND_PAGES_MAX", 1)
     monkeypatch.setattr("admin.control.conversions.sides.PAGE_ITEMS", 3)
 
@@ -60,8 +64,23 @@ def step_in(cluster, process=None):
     return next((str(job.step) for job in found), "")
 
 
-def convert(scene, cluster):
-    scene.command(cluster, "ConvertKeys", table_name=TABLE)
+def share(cluster, name):
+    """Give `SECRET` to a shared setting in a region, as an admin of 1.0.0rc2 does."""
+    admin = cluster.admins[0]
+    catalog, now_ms = admin.product.catalog, int(admin.wall_s() * 1000)
+
+    async def plan():
+        table = await catalog.fetch_table(TABLE)
+        changed = with_settings(table, {name: json.dumps(SECRET.hex())}, now_ms)
+        changed = replace(changed, version=table.version + 1)
+        return [update(changed), insert(sharing_job(changed, now_ms))], None
+
+    finish(admin, catalog.change(plan, 10))
+
+
+def convert(cluster):
+    """Tell a region, and so all, that one has converted the table."""
+    share(cluster, "secret")
 
 
 def await_converted(scene, *clusters):
@@ -74,12 +93,15 @@ def await_converted(scene, *clusters):
     assert len({secret_in(each) for each in clusters}) == 1
 
 
-def await_ready(scene, cluster, letter):
-    def is_ready():
-        row = row_in(cluster)
-        return wanted_secret(row) and REGIONS[letter] not in unready_regions(row)
+def no_fence():
+    return mock.patch.object(handover, "why_fence_must_wait", return_value="a scene")
 
-    scene.until(is_ready, "not-ready", lambda: view_of(cluster).jobs)
+
+def await_copy(scene, cluster):
+    """Wait, under `no_fence`, until a region's copy is close behind."""
+    scene.until(
+        lambda: "a scene" in str(view_of(cluster).jobs), "no-copy", lambda: view_of(cluster).jobs
+    )
 
 
 def held_back(scene, cluster):
@@ -167,12 +189,12 @@ def test_unsent_writes_and_deletions_keep_their_order():
         call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
         scene.network.without_items = "ab"
         conflict(scene, "scanned")
-        with held_back(scene, scene.b):
-            convert(scene, scene.a)
-            await_ready(scene, scene.a, "a")
+        with held_back(scene, scene.b), no_fence():
+            convert(scene.a)
+            await_copy(scene, scene.a)
             conflict(scene, "followed")
             scene.wait(12.0)  # unneeded tombstones would be forgotten
-            assert not secret_in(scene.a), "it waits for the other region"
+            assert not secret_in(scene.a)
             assert (
                 scene.error_of(scene.a, "DeleteTable", TableName=TABLE) == "ResourceInUseException"
             )
@@ -204,9 +226,9 @@ def versions_in(cluster):
 
 def test_a_version_that_changes_no_item_is_copied_too():
     def script(scene):
-        with held_back(scene, scene.b):
-            convert(scene, scene.a)
-            await_ready(scene, scene.a, "a")
+        with held_back(scene, scene.b), no_fence():
+            convert(scene.a)
+            await_copy(scene, scene.a)
             scene.network.without_items = "a"
             scene.write(scene.b, never_seen=1)
             scene.wait(
@@ -228,10 +250,8 @@ def test_a_version_that_changes_no_item_is_copied_too():
 def test_between_the_commits_changes_flow_to_the_converted_region_and_wait_in_it():
     def script(scene):
         scene.network.lost_calls = {("a", "Pull"), ("b", "Pull")}
-        with held_back(scene, scene.a):
-            convert(scene, scene.b)
-            await_ready(scene, scene.a, "b")
-            scene.network.lost_calls.add(("a", "Exchange"))  # b never hears that a is ready
+        scene.network.lost_calls.add(("a", "Exchange"))  # b does not hear that a has converted
+        convert(scene.a)
         await_converted(scene, scene.a)
         scene.write(scene.b, towards=2)
         scene.delete(scene.b, "forgotten")
@@ -247,30 +267,27 @@ def test_between_the_commits_changes_flow_to_the_converted_region_and_wait_in_it
     play_plain(script)
 
 
-def test_two_proposals_end_with_one_secret():
+def test_a_proposal_of_1_0_0rc2_changes_nothing():
     def script(scene):
-        scene.cut("a", "b")
-        convert(scene, scene.a)
-        scene.wait(0.1)
-        convert(scene, scene.b)
-        await_ready(scene, scene.a, "a")
-        await_ready(scene, scene.b, "b")
-        later = wanted_secret(row_in(scene.b))
-        assert wanted_secret(row_in(scene.a)) != later
-        scene.mend()
-        await_converted(scene)
-        assert secret_in(scene.a) == later
-        scene.write(scene.a, afterwards=1)
-        scene.agree()
+        before = [row_in(each).table_id for each in scene.clusters]
+        share(scene.a, "proposed-secret")
+        scene.until(lambda: row_in(scene.b).replication.setting("proposed-secret"), "not-shared")
+        scene.wait(10.0)
+        assert [(row_in(e).table_id, row_in(e).converts_to) for e in scene.clusters] == [
+            (each, 0) for each in before
+        ]
+        scene.order(scene.a, "Delete", "b")
+        scene.until(lambda: not scene.has_table(scene.b), "replica-stays")
+        scene.agree(among="a")
 
     play_plain(script)
 
 
 def test_a_copy_that_has_lost_track_is_made_anew():
     def script(scene):
-        with held_back(scene, scene.b):
-            convert(scene, scene.a)
-            await_ready(scene, scene.a, "a")
+        with held_back(scene, scene.b), no_fence():
+            convert(scene.a)
+            await_copy(scene, scene.a)
             first = row_in(scene.a).converts_to
             with mock.patch.object(copier, "followed", return_value=None):
                 scene.until(lambda: row_in(scene.a).converts_to != first, "same-copy", every_s=0.05)
@@ -284,7 +301,7 @@ def test_a_copy_that_has_lost_track_is_made_anew():
 def test_a_region_that_is_restored_from_before_converts_again():
     def script(scene):
         images = scene.go_on()
-        convert(scene, scene.a)
+        convert(scene.a)
         await_converted(scene)
         scene.write(scene.a, converted=1)
         scene.delete(scene.b, "stays")
@@ -293,7 +310,6 @@ def test_a_region_that_is_restored_from_before_converts_again():
         scene.bring_back(images)
         scene.write(scene.b, since=3)
         assert secret_in(scene.b) == b""
-        convert(scene, scene.b)  # an operator sees that `quorate doctor` fails
         scene.mend()
         await_converted(scene)
         scene.agree()
@@ -306,7 +322,7 @@ def test_a_table_that_is_older_than_its_horizon_stays_fresh():
     def script(scene):
         scene.delete(scene.a, "forgotten")
         scene.forget_deletions(among="ab")
-        convert(scene, scene.a)
+        convert(scene.a)
         await_converted(scene)
         scene.write(scene.b, afterwards=1)
         scene.await_verdict(scene.a, "ab")
@@ -318,9 +334,9 @@ def test_a_table_that_is_older_than_its_horizon_stays_fresh():
 def test_a_replica_that_is_dropped_meanwhile_hands_its_writes_over():
     def script(scene):
         scene.network.without_items = "ab"
-        with held_back(scene, scene.a):
-            convert(scene, scene.b)
-            await_ready(scene, scene.a, "b")
+        with no_fence():
+            convert(scene.b)
+            await_copy(scene, scene.b)
             scene.write(scene.b, last=1)
             scene.order(scene.a, "Delete", "b")
             scene.wait(5.0)
@@ -333,28 +349,10 @@ def test_a_replica_that_is_dropped_meanwhile_hands_its_writes_over():
     play_plain(script)
 
 
-def test_a_region_that_is_lost_holds_the_others_up_until_it_is_removed():
-    def script(scene):
-        scene.stop(scene.c)
-        convert(scene, scene.a)
-        await_ready(scene, scene.a, "a")
-        await_ready(scene, scene.a, "b")
-        scene.until(
-            lambda: f"{REGIONS['c']} has not copied" in str(view_of(scene.a).jobs), "untold"
-        )
-        assert not secret_in(scene.a)
-        scene.command(scene.a, "RemoveRegion", name=REGIONS["c"], is_gone=True)
-        await_converted(scene, scene.a, scene.b)
-        scene.write(scene.b, afterwards=1)
-        scene.agree(among="ab")
-
-    play_plain(script, letters="abc")
-
-
 def test_a_conversion_does_not_make_a_stale_region_fresh():
     def script(scene):
         images = scene.go_on()
-        convert(scene, scene.a)
+        convert(scene.a)
         await_converted(scene)
         scene.forget_deletions(among="ab")
         # It would be found stale before it has converted.
@@ -415,7 +413,7 @@ def test_under_writes_and_kills_at_every_step_and_a_cut_link(seed):
         world, rng = scene.world, scene.world.rng
         writers = [Writer(scene, getattr(scene, letter), letter) for letter in "ab"]
         scene.wait(2.0)
-        convert(scene, rng.choice(scene.clusters))
+        convert(rng.choice(scene.clusters))
         killed_at = Counter()
 
         def is_done():

@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from catalog.cluster_version import NEWEST, raised
-from catalog.global_tables.key_secrets import keyed_id, with_secret_proposed
+from catalog.global_tables.key_secrets import keyed_id
 from catalog.global_tables.legacy import new_global_table
 from catalog.global_tables.members import Event, Member, State
 from catalog.global_tables.membership import with_event, with_members
 from catalog.global_tables.replica_updates import IN_USE
-from catalog.global_tables.shared_settings import noted
+from catalog.global_tables.shared_settings import noted, with_settings
 from catalog.migrations.m1_members import adopted
 from catalog.regions import TableReplica
 from catalog.rows import REGIONS, SettingRow
@@ -254,7 +254,7 @@ def test_no_description_shows_a_secret():
     async def scenario(router):
         service = await shared(router)
         table = await router.catalog.fetch_table("orders")
-        table = keyed(with_secret_proposed(table, SECRET, 1), SECRET)
+        table = keyed(with_settings(table, {"proposed-secret": f'"{SECRET.hex()}"'}, 1), SECRET)
         await router.catalog.write([update(replace(table, version=table.version + 1))])
         answer = await service.DescribeTable(DescribeTableRequest(table_name="orders"), Context())
         assert msgspec.json.encode(row_item(table)).count(SECRET.hex().encode()) == 2
@@ -437,6 +437,9 @@ def test_a_table_joins_others_of_the_older_version_once_and_stays_when_it_leaves
         await router.ok("CreateTable", TableName="orders", StreamSpecification=stream, **CREATE)
         await router.catalog.wait_for(lambda view: view.tables["orders"].status == "ACTIVE", 5)
         theirs = new_global_table(TABLE, [HERE, THERE], THERE, 5)
+        with pytest.raises(Aborted, match="ServiceUnavailable"):
+            await exchange(router, theirs)  # nothing says that it is still empty
+        router.cluster.stats = {256_000: (0, 0)}
         # Two jobs of the other region ask at the same time.
         answers = await asyncio.gather(*(exchange(router, theirs) for _ in range(2)))
         assert answers == [("ACTIVE", Member(5, State.FILLING, 1))] * 2

@@ -15,7 +15,7 @@ from tests.simulation.groups.recovery import operator
 from tests.simulation.groups.recovery.scenes import await_whole, view_of
 from tests.simulation.parts import finish
 from tests.simulation.scenes.calm import calm_cluster
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import finishing_conversions, plain_keys
 
 TABLE, SECRET = "songs", bytes(range(32))
 UUID = "00000000-0000-4000-8000-000000000001"
@@ -55,7 +55,7 @@ def convert_and_recover(cluster, stands_still, **members):
         else:
             step(turns, replica, node, message)
 
-    with mock.patch.object(Turns, "_step", step_or_drop):
+    with mock.patch.object(Turns, "_step", step_or_drop), finishing_conversions():
         view = catalog.view
         asked = view, view.tables[TABLE], view.settings[NEXT_TABLE_ID]
         now_ms = int(keeper.wall_s() * 1000)

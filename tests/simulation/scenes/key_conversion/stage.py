@@ -24,7 +24,7 @@ from tests.simulation.scenes.strong_tables.conversions import (
 )
 from tests.simulation.strong.installation import A, Layout, OneRegion, three_regions
 from tests.support.clients.environment import error_code
-from tests.support.plain_keys import plain_keys
+from tests.support.plain_keys import finishing_conversions, plain_keys
 
 OTHER = "others"
 """A table with a secret, whose id lies between those of the converted table and its copy."""
@@ -212,7 +212,11 @@ def with_plain_keys(items: int = 12, *, seed: int = 0, nodes: int = 3) -> Iterat
     """Yield the clients of a new table with plain keys. They have not begun yet."""
     layout = Layout(NEAR, nodes={A: nodes}, routers={A: 2})
     bounds = (*SMALL, (handover, "FENCE_AGAIN_S", (0.0,)))
-    with mutated(bounds), three_regions(seed, layout, kind=OneRegion) as regions:
+    with (
+        mutated(bounds),
+        finishing_conversions(),
+        three_regions(seed, layout, kind=OneRegion) as regions,
+    ):
         for node in regions.clusters[A].nodes:
             node.send_at_once()
         yield KeyWork(regions, items)
