@@ -4,12 +4,17 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines import leveldb_log
+from storagenode.engines.hidden.formats import PAGES, ROOT
+from storagenode.engines.hidden.heads import DIGEST_HEAD_SIZE
+from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.range_cache import behind
 from tests.chaos.disks import set_asides
 from tests.cluster.fault_table import (
     TABLE,
@@ -31,6 +36,7 @@ from tests.cluster.harness import (
     signal_pid,
 )
 from tests.cluster.workload import Answer, WireClient, Workload
+from tests.conformance.tables import create_request
 from tests.damage import harm
 from tests.damage.tables import regions
 from tests.support.waiting import wait_until
@@ -143,6 +149,34 @@ def test_damage_is_found_and_repaired_and_never_served(
     for n in range(400):
         assert get(client, f"before-{n}") == n
     client.close()
+
+
+def test_a_lost_page_of_hidden_keys_that_only_writes_meet_is_repaired(own_cluster: LocalCluster):
+    own_cluster.client().create_table(**create_request("sorted", "SN"))
+    table, victim = own_cluster.resource().Table("sorted"), "storage-az2-0"
+    table.wait_until_exists(WaiterConfig={"Delay": 1, "MaxAttempts": 60})
+    with table.batch_writer() as batch:
+        for n in range(200):
+            batch.put_item({"pk": "one", "sk": n})
+    directory, old = data_directory(own_cluster, victim), node_id(own_cluster, victim)
+    assert scrub(own_cluster)[0] == 0  # so the victim has applied them
+    own_cluster.terminate(victim)
+    with closing(LevelEngine(directory / "engine")) as engine:
+        size = len(PAGES) + 2 + DIGEST_HEAD_SIZE + len(ROOT)
+        pages = [key for key, _ in engine.iterate(PAGES, behind(PAGES)) if len(key) == size]
+        assert pages
+        engine.write([(key, None) for key in pages], sync=True)
+    own_cluster.restart(victim)
+
+    def repaired() -> bool:
+        table.put_item(Item={"pk": "one", "sk": 200})
+        return node_id(own_cluster, victim) not in ("", old) and is_whole(own_cluster, {old})
+
+    wait_until(repaired, 90, "found and repaired", 0.3)
+    reason = (directory.parent / f"{directory.name}.damaged-1" / "reason").read_text()
+    assert "a page of a directory of buckets is missing" in reason
+    assert [each["sk"] for each in table.scan(ConsistentRead=True)["Items"]] == list(range(201))
+    assert scrub(own_cluster)[0] == 0
 
 
 def test_damage_to_all_disks_at_once_does_not_end_in_an_empty_cluster(own_cluster: LocalCluster):
