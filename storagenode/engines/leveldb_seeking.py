@@ -185,8 +185,19 @@ class SeekingCursor(StopKeyCursor):
                 return key, value
             if self._pauses_at(key):
                 return key, None
-            self._step()
+            self._leave(key)
         return None
+
+    def _leave(self, stop_key: bytes) -> None:
+        """Move on from a stop key. Behind a deleted anchor, the next live key is known."""
+        for anchor, (keys, edge, _) in self._hits.items():
+            assert anchor is not None
+            to = keys[0] if keys else edge
+            if to < stop_key <= anchor if self._is_reverse else anchor <= stop_key < to:
+                # Probe: a cursor seeks past the dead records behind a deleted anchor.
+                (self._iterator.seek if keys else self._begin_at)(to)
+                return
+        self._step()
 
     def _enter(self, found: list[bytes], pair: tuple[bytes, Any] | None, cost_s: float) -> None:
         """Count a slow step, and cache the range from the origin or anchor to the iterator, unless it is cached."""

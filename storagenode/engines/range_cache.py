@@ -9,7 +9,8 @@ exist in it. The cache holds no values and lives in memory only. Any range may b
 
 A cursor has this help for its first steps. Dead records may also lie further on, as behind the stuck messages of a
 queue. A cursor that meets stop keys there begins another range at the last live key, the range's *anchor*. Later
-cursors that come to that key go on as if they had begun there.
+cursors that come to that key go on as if they had begun there. If the anchor has been deleted, they seek from
+the first stop key behind it.
 
 Compacting such a range would be due every few thousand deletions, and rewrites whole tables on each level.
 Remembering only its first live key would help neither a reverse Query nor an item that is updated. A dead record
@@ -233,7 +234,7 @@ class RangeCache:
                 if each.anchor is None:
                     if each.start <= origin <= each.end:
                         hits[None] = each.ahead_of(origin)
-                elif start <= each.anchor < end and not each.has_lost_anchor():
+                elif start <= each.anchor < end:
                     hits[each.anchor] = each.ahead_of(each.end if is_reverse else each.start)
             return hits, journal, len(journal)
 
@@ -258,9 +259,11 @@ class RangeCache:
             others = []
             for each in self._ranges.get(prefix, ()):
                 touches = each.start <= new.end and new.start <= each.end
-                if each.has_lost_anchor():
+                touches &= each.is_reverse == new.is_reverse
+                if touches and each.anchor != new.anchor and each.has_lost_anchor():
+                    new.cost_s += each.cost_s
                     self.size -= each.size
-                elif touches and (each.is_reverse, each.anchor) == (new.is_reverse, new.anchor):
+                elif touches and each.anchor == new.anchor:
                     # Probe: two cached ranges are joined.
                     new.absorb(each)
                     self.size -= each.size

@@ -139,13 +139,13 @@ STUCK_MESSAGES = {
 }
 
 
-def passed_behind_stuck_messages(path, is_stuck, deletions):
+def passed_behind_stuck_messages(path, is_stuck, deletions, waiting=WAITING):
     """For each direction, the dead records that a poll of the whole queue passes in the last tenth of the load."""
     costs, live = {False: [], True: []}, {}
     with closing(LevelEngine(path, now=lambda: database.passed * RECORD_S)) as engine:
         engine._db = database = CountingDatabase(engine._db)
         for first in range(0, deletions, ROUND):
-            puts = range(first + WAITING if first else 0, first + ROUND + WAITING)
+            puts = range(first + waiting if first else 0, first + ROUND + waiting)
             batch = [(key(n), b"v") for n in puts]
             batch += [(key(n), None) for n in range(first, first + ROUND) if not is_stuck(n)]
             engine.write(batch)
@@ -166,6 +166,12 @@ def passed_behind_stuck_messages(path, is_stuck, deletions):
 @pytest.mark.parametrize("place", STUCK_MESSAGES)
 def test_a_poll_behind_stuck_messages_costs_at_most_twice_what_it_did(tmp_path, place):
     passed = passed_behind_stuck_messages(tmp_path, STUCK_MESSAGES[place], DELETIONS)
+    assert max(passed) <= 2 * QUERY_RECORDS, passed
+
+
+def test_a_reverse_poll_stays_cheap_although_its_anchor_is_always_deleted(tmp_path):
+    is_stuck = STUCK_MESSAGES["in front"]
+    passed = passed_behind_stuck_messages(tmp_path, is_stuck, DELETIONS // 4, waiting=5 * STUCK)
     assert max(passed) <= 2 * QUERY_RECORDS, passed
 
 
