@@ -42,15 +42,19 @@ def test_a_purge_reaches_the_old_places_of_a_rotation_that_begins_meanwhile(tmp_
         store.write([(erased + b"1", b"to be erased"), (later + b"1", b"1"), (later + b"2", b"2")])
         store.write([(erased + b"1", None)])
         monkeypatch.setattr(conversion, "STEP_RECORDS", 1)
-        rearrange = store.rearrange
+        rearrange, purged = store.rearrange, []
+        place = store.state.place(erased + b"1", store.level.get)
+
+        # So small a store has one table, which the purge of any range would rewrite.
+        async def note_purge(start, end, keys=False):
+            purged.append((start, end))
 
         async def then_rotate(fill):
             await rearrange(fill)
             if not store.state.layout.bound:
                 convert_once(store, 1)
 
-        store.rearrange = then_rotate
+        store.rearrange, store.level.purge = then_rotate, note_purge
         asyncio.run(store.purge(erased, behind(erased), keys=True))
         assert store.state.layout.bound > later
-        files = [each for each in tmp_path.rglob("*") if each.is_file()]
-        assert not [each for each in files if b"to be erased" in each.read_bytes()]
+        assert any(start <= place < end for start, end in purged)
