@@ -19,6 +19,9 @@ SLOW_STEP_S: Final = 0.00005
 SLOW_IN_A_ROW: Final = 2
 """A step after the first becomes a seek when it was slow in this many cursors in a row. Among live records a seek
 costs more than a step, and on a busy machine any step is slow now and then."""
+FAR_STEP_FACTOR: Final = 4
+"""A sampled cursor also watches its later steps, since the old values of a key have no stop keys among them. The
+first that takes so many times `SLOW_STEP_S` makes an anchor."""
 
 
 class SeekingCursor(StopKeyCursor):
@@ -34,6 +37,7 @@ class SeekingCursor(StopKeyCursor):
         "_hits",
         "_is_paused",
         "_is_reverse",
+        "_is_watching",
         "_iterator",
         "_journal",
         "_journal_length",
@@ -75,7 +79,8 @@ class SeekingCursor(StopKeyCursor):
         self._slow_steps = hit.slow_steps if hit else {}
         self._step = iterator.prev if reverse else iterator.next
         self._found: list[bytes] | None = []  # None once the steps are no longer timed
-        if cache.takes_sample() or (hit and self._ends_before(hit, len(hit.keys))):
+        self._is_watching = cache.takes_sample()
+        if self._is_watching or (hit and self._ends_before(hit, len(hit.keys))):
             self._timed_steps = STEPS_MAX
         else:
             self._timed_steps = 1 + max([0, *self._slow_steps])
@@ -89,7 +94,13 @@ class SeekingCursor(StopKeyCursor):
     def __next__(self) -> tuple[bytes, Any]:
         found, iterator, began = self._found, self._iterator, 0.0
         try:
-            if found is None:
+            if found is None and self._is_watching and self._journal is not None:
+                began = self._now()
+                self._step()
+                if self._now() - began >= FAR_STEP_FACTOR * SLOW_STEP_S:
+                    # Probe: a slow step far from a cursor's origin makes an anchor.
+                    found, self._is_watching = self._begin_again(None), False
+            elif found is None:
                 self._step()
             else:
                 began = self._now()

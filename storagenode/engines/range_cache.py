@@ -8,8 +8,8 @@ those (`leveldb_seeking`). Every write updates the ranges that it touches, so a 
 exist in it. The cache holds no values and lives in memory only. Any range may be shortened or dropped at any time.
 
 A cursor has this help for its first steps. Dead records may also lie further on, as behind the stuck messages of a
-queue. A cursor that meets stop keys there begins another range at the last live key, the range's *anchor*. Later
-cursors that come to that key go on as if they had begun there. If the anchor has been deleted, they seek from
+queue. A cursor that meets stop keys or a slow step there begins another range at the last live key, its *anchor*.
+Later cursors that come to that key go on as if they had begun there. If the anchor has been deleted, they seek from
 the first stop key behind it.
 
 Compacting such a range would be due every few thousand deletions, and rewrites whole tables on each level.
@@ -31,7 +31,7 @@ from storagenode.engines.engine import DATA, Mutation
 STEPS_MAX: Final = 32
 """How many records a cursor finds with the help of one range, from its origin or an anchor on."""
 SAMPLED_SHARE: Final = 0.125
-"""The share of cursors that time all those steps. Timing doubles the cost of a step, so the others stop after the
+"""The share of cursors that time all their steps. Timing doubles the cost of a step, so the others stop after the
 first, or after the last that is known to be slow, unless their whole range is cached."""
 CACHE_BYTES_MAX: Final = 4 << 20
 """The size of the cache. Above it, the ranges that were quickest to read are dropped until half is free."""

@@ -175,6 +175,21 @@ def test_a_reverse_poll_stays_cheap_although_its_anchor_is_always_deleted(tmp_pa
     assert max(passed) <= 2 * QUERY_RECORDS, passed
 
 
+def test_a_long_reverse_poll_does_not_step_onto_an_often_written_key_below_it(tmp_path):
+    with closing(LevelEngine(tmp_path, now=lambda: database.passed * RECORD_S)) as engine:
+        engine._db = database = CountingDatabase(engine._db)
+        batch = 10_000 * [(TABLE + b"below", b"v")] + [(key(n), b"v") for n in range(STUCK)]
+        engine.write(batch)
+        database.records = [written for written, _ in batch]
+        costs = []
+        for _ in range(30):
+            before = database.passed
+            assert len(list(engine.walk(QUEUE, QUEUE + TOP, reverse=True))) == STUCK
+            costs.append(database.passed - before)
+    assert costs[0] > 10_000
+    assert max(costs[15:]) <= STUCK
+
+
 def test_without_anchors_a_twentieth_of_those_deletions_cost_more(tmp_path, monkeypatch):
     monkeypatch.setattr(leveldb_seeking.SeekingCursor, "_begin_again", lambda *_: None)
     is_stuck = STUCK_MESSAGES["in front"]
