@@ -30,13 +30,13 @@ THROTTLED = {
 async def test_a_busy_partition_is_asked_once_and_its_clients_are_throttled(monkeypatch):
     answer, groups, refused = Requests._answer, [], []
 
-    def refuse(requests, link, message):
+    def refuse(requests, link, message, is_due):
         is_new_work = getattr(message, "timeout_ms", 0) and not ends_transaction(message)
         if getattr(message, "group", 0) in groups and is_new_work:
             refused.append(message)
             link.send(Unavailable(message.id, QUEUE_OLD))
         else:
-            answer(requests, link, message)
+            answer(requests, link, message, is_due)
 
     monkeypatch.setattr(Requests, "_answer", refuse)
     async with started() as db:

@@ -198,11 +198,11 @@ def test_without_the_catalog_restarted_nodes_serve_only_from_their_own_disks(
     scene.wait(6.0)
     answer = Requests._answer
 
-    def answer_but_for_catalog(requests, link, message):
+    def answer_but_for_catalog(requests, link, message, is_due):
         if getattr(message, "group", None) == CATALOG_GROUP and hasattr(message, "id"):
             link.send(Unavailable(message.id, "no leader"))
         else:
-            answer(requests, link, message)
+            answer(requests, link, message, is_due)
 
     monkeypatch.setattr(Requests, "_answer", answer_but_for_catalog)
     for node in scene.nodes:
