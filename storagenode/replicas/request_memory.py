@@ -71,14 +71,23 @@ class RememberedRequests(msgspec.Struct, array_like=True, gc=False, frozen=True)
 class RequestMemory:
     """Outcomes of the newest requests by their id. `now` is the replica's monotonic clock, in microseconds."""
 
-    __slots__ = ("_dropped", "_floors", "_ids", "_large", "_large_bytes", "_results", "_runs")
+    __slots__ = (
+        "_dropped",
+        "_floors",
+        "_ids",
+        "_large",
+        "_large_bytes",
+        "_results",
+        "_runs",
+        "_since",
+    )
 
     def __init__(self, content: RememberedRequests | None = None, now: int = 0) -> None:
         """Create an empty memory, or one from a checkpoint or snapshot, whose requests count as just applied."""
-        self._results: dict[bytes, bytes] = {}
+        self._results: dict[bytes, bytes] = {}  # in the order of `_ids`
         self._ids: deque[bytes] = deque()  # oldest first
-        # [timestamp, how many of `_ids` have it, since when they are remembered]
-        self._runs: deque[list[int]] = deque()
+        self._runs: deque[tuple[int, int]] = deque()  # a timestamp, and how many of `_ids` have it
+        self._since: deque[int] = deque()  # since when each run is remembered
         self._large: deque[bytes] = deque()  # those of `_ids` whose results are large
         self._large_bytes = 0
         # By sender, oldest first: its highest forgotten id, and when one was last forgotten.
@@ -91,7 +100,8 @@ class RequestMemory:
             self._floors = {each[:REQUEST_ID_PREFIX_SIZE]: (each, now) for each in content.floors}
             assert len(content.ids) == len(content.results) == sum(n for _, n in content.runs)
             self._ids.extend(content.ids)
-            self._runs.extend([timestamp, count, now] for timestamp, count in content.runs)
+            self._runs.extend(content.runs)
+            self._since.extend([now] * len(content.runs))
             self._results.update(zip(content.ids, content.results, strict=True))
             for request_id, result in zip(content.ids, content.results, strict=True):
                 if len(result) > LARGE_RESULT_BYTES:
@@ -109,8 +119,7 @@ class RequestMemory:
         """
         if len(self._ids) < REQUESTS_MAX:
             return False
-        oldest, _, since = self._runs[0]
-        return since >= now - MEMORY_US and oldest >= timestamp - MEMORY_US
+        return self._since[0] >= now - MEMORY_US and self._runs[0][0] >= timestamp - MEMORY_US
 
     def get(self, request_id: bytes) -> list[ActionResult] | None:
         """The results of a remembered request, empty if they are forgotten; None for an unknown request."""
@@ -151,9 +160,10 @@ class RequestMemory:
         self._ids.append(request_id)
         runs = self._runs
         if runs and runs[-1][0] == timestamp:
-            runs[-1][1] += 1
+            runs[-1] = timestamp, runs[-1][1] + 1
         else:
-            runs.append([timestamp, 1, now])
+            runs.append((timestamp, 1))
+            self._since.append(now)
         if len(data) > LARGE_RESULT_BYTES:
             self._large.append(request_id)
             self._large_bytes += len(data)
@@ -164,9 +174,10 @@ class RequestMemory:
 
     def expire(self, now: int) -> None:
         """Forget the requests that are too old, and raise their senders' floors."""
-        runs, floors = self._runs, self._floors
+        runs, since, floors = self._runs, self._since, self._floors
         oldest = now - MEMORY_US
-        while runs and (runs[0][2] < oldest or len(self._ids) > REQUESTS_HARD_MAX):
+        while runs and (since[0] < oldest or len(self._ids) > REQUESTS_HARD_MAX):
+            since.popleft()
             for _ in range(runs.popleft()[1]):
                 request_id = self._ids.popleft()
                 data = self._results.pop(request_id)
@@ -193,11 +204,14 @@ class RequestMemory:
             self._dropped = raised, now - raised
 
     def content(self) -> RememberedRequests:
-        """Return the memory's content for a checkpoint or snapshot."""
+        """Return the memory's content for a checkpoint or snapshot.
+
+        A checkpoint takes that of all replicas in one turn, so this makes no object for a request or a run.
+        """
         return RememberedRequests(
-            [(timestamp, count) for timestamp, count, _ in self._runs],
+            list(self._runs),
             list(self._ids),
-            [self._results[request_id] for request_id in self._ids],
+            list(self._results.values()),
             [request_id for request_id, _ in self._floors.values()],
             self._dropped[1] if self._dropped else None,
         )

@@ -39,6 +39,7 @@ def _acknowledge_before_sync(
 def _expire_by_wall_clock(self: RequestMemory, now: int) -> None:
     newest = self._runs[-1][0] if self._runs else 0
     while self._runs and self._runs[0][0] < newest - 10_000_000:
+        self._since.popleft()
         for _ in range(self._runs.popleft()[1]):
             self._results.pop(self._ids.popleft())
 
