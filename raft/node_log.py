@@ -285,11 +285,12 @@ class NodeLog:
             self._rewrite_some()
         payload = b"".join(self._records)
         self._records.clear()
-        data = self._frame(payload)
+        parts = self._frame(payload)
         if self._segment_fresh:
             self._segment_fresh = False
             head = SEGMENT_HEADER.pack(SEGMENT_MAGIC, self._segment, self.batch, 0)[:-4]
-            data = head + struct.pack("<I", crc32(head)) + data
+            parts = (head, struct.pack("<I", crc32(head)), *parts)
+        data = b"".join(parts)
         receipt = _receipt(self.batch, self._segment)
         self._segment_size += len(data) + len(receipt)
         self.in_flight = True
@@ -300,7 +301,8 @@ class NodeLog:
         self._storage.append(data, self._written, receipt)
         return touched
 
-    def _frame(self, payload: bytes) -> bytes:
+    def _frame(self, payload: bytes) -> tuple[bytes, ...]:
+        """Return the parts of a batch. They are joined once, since each copy of a rewritten group takes long."""
         record = b""  # the head of the record that holds an encrypted payload
         if self._cipher is not None:
             block = self._cipher.encrypt_block(payload, _place(self._segment, self.batch))
@@ -309,7 +311,7 @@ class NodeLog:
         seed = self._segment & 0xFFFFFFFF
         length, checksum = len(record) + len(payload), crc32(payload, crc32(record, seed))
         head = BATCH_HEADER.pack(BATCH_MAGIC, self.batch, length, checksum, 0)[:-4]
-        return head + struct.pack("<I", crc32(head, seed)) + record + payload
+        return head, struct.pack("<I", crc32(head, seed)), record, payload
 
     def _written(self) -> None:
         self.in_flight = False
