@@ -197,7 +197,7 @@ def test_a_drain_ends_its_turns_by_the_clock(buffering, step_s, is_sliced):
     buffering.write_behind(pairs_of(0, 10 * STEP_MUTATIONS, 1))
     with mock.patch.object(TimeSlice, "next_slice") as next_slice:
         asyncio.run(buffering.drain())
-    assert next_slice.await_count == (20 if is_sliced else 0)
+    assert next_slice.await_count == (2 + 20 if is_sliced else 0)
 
 
 def test_a_batch_that_has_failed_in_its_thread_fails_later_writes(buffering, monkeypatch):
