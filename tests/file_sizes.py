@@ -103,16 +103,16 @@ PACKAGES = Ratchet(
         "catalog": Allowance(20_300, "further cuts of erasures, and inherited strong pasts"),
         "services": Allowance(11_550, "its size when this ratchet began"),
         "proto": Allowance(3_900, "erasures in the batches between regions"),
-        "runtime": Allowance(27_400, "bundles of the records of erasures"),
-        "raft": Allowance(7_050, "its size when this ratchet began"),
+        "runtime": Allowance(27_700, "the time slice, and the scheduler of jobs"),
+        "raft": Allowance(7_150, "leases go on during a sync"),
         "router": Allowance(37_050, "the protection of daily backups, and large transactions"),
         "storagenode": Allowance(
-            45_500, "large transactions, and deleting erased keys at their places"
+            46_400, "syncs in threads, turns by the clock, and jobs that give way"
         ),
-        "admin": Allowance(49_800, "erasures name copies, and cut again after a set-back"),
+        "admin": Allowance(49_850, "restores and verifications give way to clients"),
         "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),
         "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(260_350, "set-backs of erasures, and the longest item"),
+        "tests": Allowance(264_150, "held syncs, paced jobs, and the benchmark of latency"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
         "docs": Allowance(850, "its size when this ratchet began"),
     },
