@@ -31,6 +31,8 @@ AS_ON_AWS: Final = (
 )
 """The flags that give a server AWS's limits on changes of a table, which some cases expect."""
 EVENTUAL_TIMEOUT_S: Final = 3.0
+JOB_FACTOR: Final = 20
+"""How much longer a description may lag. It can wait for a job of the admin, as when a table joins others."""
 # Operations whose faults by themselves stand behind words of the newer validation layer (2026-10-09).
 _IN_ENVELOPE: Final = frozenset({"PutItem", "UpdateItem", "DeleteItem"})
 _ACTIVITIES: Final = SCALING + "DescribeScalingActivities"
@@ -196,7 +198,8 @@ def _run_step(
     placeholders = {**placeholders, "envelope": envelope}
     reads = step.operation in _READS or _SELECT in body
     may_lag |= reads and '"ConsistentRead": true' not in body
-    deadline = time.monotonic() + (EVENTUAL_TIMEOUT_S if may_lag else 0)
+    lag_s = EVENTUAL_TIMEOUT_S * (JOB_FACTOR if "Describe" in step.operation else 1)
+    deadline = time.monotonic() + (lag_s if may_lag else 0)
     while True:
         outcome = transport.send(step.operation, body)
         found = compare(

@@ -40,11 +40,11 @@ async def test_the_kms_key_protects_the_copy_from_its_first_item(tmp_path):
         await cluster.settle()
         write = Side.write
 
-        async def noting(side, *rest):
+        async def noting(side, *rest, **named):
             copy_id = view.tables["orders"].converts_to
             supplied.append(copy_id in cluster.admin.encryption._reconciler.supplied_tables)
             assert view.rows(TableKeysRow)[str(copy_id)].keys[-1].kms_key.arn == key
-            await write(side, *rest)
+            await write(side, *rest, **named)
 
         with mutated([(Side, "write", noting)]), no_fence():
             await cluster.admin.api.ConvertKeys(ConvertKeysRequest(table_name="orders"), None)
