@@ -22,7 +22,7 @@ from choose_python import versions, versions_text
 ROOT = Path(__file__).resolve().parent.parent
 LINES_SHOWN = 15
 HAS_PLYVEL = "from runtime.process.leveldb_binding import plyvel; plyvel()"
-TEST_TOOLS = ("amazon.ion", "boto3", "hypothesis", "opentelemetry-proto", "pytest")
+TEST_TOOLS = ("amazon.ion", "boto", "hypothesis", "opentelemetry-proto", "pytest")
 """How those requirements of the extra `dev` begin that `make test` needs."""
 
 

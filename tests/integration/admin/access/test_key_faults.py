@@ -31,7 +31,7 @@ BUGS = {
     "delivers before it writes": (
         RootKeys._plan_founding,
         "self._put(draft, generated)",
-        "self._put(draft, generated); await self._deliver(generated)",
+        "self._put(draft, generated); self._deliver.__self__.world.delivered.add(generated)",
         "operator",
     ),
     "overwrites the keyring": (
