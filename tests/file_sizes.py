@@ -105,14 +105,14 @@ PACKAGES = Ratchet(
         "proto": Allowance(3_900, "erasures in the batches between regions"),
         "runtime": Allowance(27_700, "the time slice, and the scheduler of jobs"),
         "raft": Allowance(7_150, "leases go on during a sync"),
-        "router": Allowance(37_050, "the protection of daily backups, and large transactions"),
+        "router": Allowance(37_250, "streams that go on across a join"),
         "storagenode": Allowance(
-            46_400, "syncs in threads, turns by the clock, and jobs that give way"
+            49_450, "keys hidden in buckets, their conversion, and recovery of a prefix"
         ),
         "admin": Allowance(49_850, "restores and verifications give way to clients"),
         "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),
         "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(264_150, "held syncs, paced jobs, and the benchmark of latency"),
+        "tests": Allowance(267_350, "the model, simulation and conversion of hidden keys"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
         "docs": Allowance(850, "its size when this ratchet began"),
     },
