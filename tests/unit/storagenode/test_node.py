@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from catalog.cluster_version import NEWEST
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.messages import (
     Catalog,
@@ -188,7 +189,7 @@ def test_raft_batches_count_from_a_nodes_newest_link_only(rig):
 def test_where_the_catalog_is(tmp_path):
     rig = Rig(tmp_path, open_group=False)
     rig.requests.on_messages(rig.link, [Discover(1)])
-    assert rig.link.take() == [Catalog(1, "cluster", [])]
+    assert rig.link.take() == [Catalog(1, "cluster", [], cluster_version=NEWEST)]
     rig.open(0, state=fresh_state(b"", b"z", feed=True))
     rig.host.created[0].lead()
     rig.requests.on_messages(rig.link, [Discover(2)])
@@ -426,7 +427,7 @@ def test_of_two_words_on_the_catalog_the_newer_counts(tmp_path):
     rig.node.handle_catalog(Catalog(2, "cluster", old, None, 49))
     rig.node.handle_catalog(Catalog(3, "cluster", [], None, 99))
     rig.requests.on_messages(rig.link, [Discover(4)])
-    assert rig.link.take() == [Catalog(4, "cluster", new, None, 50)]
+    assert rig.link.take() == [Catalog(4, "cluster", new, None, 50, cluster_version=NEWEST)]
 
 
 def test_the_catalogs_learners_are_nobodys_address(tmp_path):
