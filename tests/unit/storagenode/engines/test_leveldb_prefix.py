@@ -1,12 +1,14 @@
 """After a power cut LevelDB's store holds a prefix of the batches, whatever is left of its two logs."""
 
 import shutil
+import threading
 from contextlib import closing
+from unittest import mock
 
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_log
+from storagenode.engines import leveldb_engine, leveldb_log
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
 
@@ -121,3 +123,26 @@ def test_no_batch_follows_one_that_has_failed(tmp_path):
                 write_each(engine, KEYS[1:])
         engine.make_durable()
     assert held(tmp_path) == KEYS[:1]
+
+
+def test_a_sync_waits_until_an_empty_log_before_its_writes_is_gone(tmp_path, monkeypatch):
+    """The next start would take that log for a loss, and cut the synced writes behind it."""
+    is_polled, synced = threading.Event(), []
+    with closing(LevelEngine(tmp_path)) as engine:
+        write_each(engine, KEYS)
+        (empty := tmp_path / "000001.log").touch()
+
+        def flush():
+            is_polled.wait(60)
+            empty.unlink()
+
+        def sync(_):
+            synced.append(empty.exists())
+            is_polled.set()
+
+        engine._flushes = [threading.Thread(target=flush)]
+        engine._flushes[0].start()
+        monkeypatch.setattr(leveldb_engine, "time", mock.Mock(sleep=lambda _: is_polled.set()))
+        monkeypatch.setattr(leveldb_engine.system, "sync_data", sync)
+        engine.sync_log()
+    assert synced == [False]
