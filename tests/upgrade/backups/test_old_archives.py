@@ -68,13 +68,10 @@ async def test_moments_and_backups_hold_what_they_held(archive):
         await restore(db, backup)
         secret = table_of_text(backup.row.table).key_schema.secret
         assert bool(secret) == (archive.name >= "format-4")
-        assert db.router(THERE).catalog.view.tables["items"].key_schema.secret
+        assert db.router(THERE).catalog.view.tables["items"].key_schema.secret == secret
         for index in ({}, {"IndexName": "by-l"}):
             items = (await db.on_table("Scan", THERE, **index))["Items"]
-            assert sorted(items, key=key_text) == sorted(expected["backup"], key=key_text)
-            assert (items == expected["backup"]) == bool(secret), (
-                "only a new secret changes the order"
-            )
+            assert items == expected["backup"], "a restore keeps its source's order"
         for item in expected["backup"]:
             key = {"pk": item["pk"], "sk": item["sk"]}
             assert (await db.on_table("GetItem", THERE, Key=key))["Item"] == item
