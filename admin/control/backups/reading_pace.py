@@ -12,7 +12,7 @@ from typing import Final
 from catalog.rows import CATALOG_GROUP
 from proto.wire.messages import Stats, StatsReply
 from runtime.cluster.groups import GroupClient
-from runtime.jobs.pacing import GIVE_WAY_S, Pacing, own_rest_s
+from runtime.jobs.pacing import GIVE_WAY_S, REST_S_MAX, TURN_S_MAX, Pacing
 
 ASK_S: Final = GIVE_WAY_S / 2
 """The least time between two questions, and the timeout of one."""
@@ -39,8 +39,8 @@ class ReadingPace:
         """Call after each piece of work. Beside clients it rests for about as long as jobs have computed."""
         async with self._one_at_a_time:
             if self._now() - self._called_at < IDLE_S:
-                rest_s = own_rest_s(self._cpu_seconds() - self._paid_s)
-                if not rest_s:
+                rest_s = min(self._cpu_seconds() - self._paid_s, REST_S_MAX)
+                if rest_s <= TURN_S_MAX:
                     self._called_at = self._now()
                     return
                 if await self._has_clients():

@@ -32,7 +32,7 @@ class Admin:
 @pytest.mark.parametrize(
     ("answer", "rest_s"),
     [
-        (StatsReply(0, 0, 0, jobs_give_way=True), 0.05 - TURN_S_MAX),
+        (StatsReply(0, 0, 0, jobs_give_way=True), 0.05),
         (StatsReply(0, 0, 0), 0),
         (Unavailable(0, "no leader"), 0),
     ],
@@ -51,6 +51,6 @@ async def test_small_pieces_add_up_and_a_job_pays_for_nothing_from_before_it():
     admin = Admin(StatsReply(0, 0, 0, jobs_give_way=True))
     await admin.compute(0.0)
     assert not await admin.compute(0.6 * TURN_S_MAX)
-    assert await admin.compute(0.6 * TURN_S_MAX)
+    assert await admin.compute(0.6 * TURN_S_MAX) == pytest.approx(1.2 * TURN_S_MAX)
     assert await admin.compute(0.99 * IDLE_S)
     assert not await admin.compute(1.01 * IDLE_S)
