@@ -9,8 +9,10 @@ others, as in SIV, but with CBC in place of CTR. CBC needs only the block before
 decrypts a whole bucket. The digest is not verified here: the tag of a record's value covers its true key.
 """
 
+import struct
 import threading
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from hashlib import blake2s
 from itertools import accumulate
 from typing import Final
@@ -21,6 +23,23 @@ _BLOCK: Final = 16
 _ZEROS: Final = bytes(_BLOCK)
 _PADDINGS: Final = [bytes([_BLOCK - rest]) * (_BLOCK - rest) for rest in range(_BLOCK)]
 _number: Final = int.from_bytes
+_NO_LENGTH: Final = 255
+
+
+@lru_cache(maxsize=256)
+def _shape(size: int, begin: int) -> tuple[bytes, slice, bytes, slice, str] | None:
+    """Return what `decrypt_alike` needs for keys of one size. None if their tails are damaged, or too long for it.
+
+    That is: the filler that aligns a key's blocks, where the paddings end, the true length
+    for each padding, where those lengths go, and the format that then reads one tail.
+    """
+    room, filler = size - begin - _BLOCK, bytes(-begin % _BLOCK)
+    if room % _BLOCK or not 0 < room < _NO_LENGTH:
+        return None
+    step = len(filler) + size
+    lengths = bytes(room - last if 0 < last <= _BLOCK else _NO_LENGTH for last in range(256))
+    at = step - room - 1
+    return filler, slice(step - 1, None, step), lengths, slice(at, None, step), f"{at}x{room + 1}p"
 
 
 class _Contexts(threading.local):
@@ -72,6 +91,22 @@ class KeyCipher:
             (head + plain[begin + _BLOCK : end])[: -plain[end - 1]]
             for head, begin, end in zip(heads, edges, edges[1:])  # noqa: B905  # it is quicker
         ]
+
+    def decrypt_alike(self, stored: list[bytes], begin: int) -> tuple[bytes, ...] | None:
+        """Return the true tails of stored keys, whose encrypted ones start at `begin`. It runs no Python for each.
+
+        None means that they need `decrypt_keys`: they differ in length, or one is very long or shorter than a head.
+        """
+        if len(sizes := set(map(len, stored))) != 1 or not (shape := _shape(sizes.pop(), begin)):
+            return None
+        filler, paddings, length_of, before_tails, one_tail = shape
+        # What precedes a tail is decrypted to noise, which costs less than cutting it off.
+        plain = bytearray(self._contexts.decrypt(filler + filler.join(stored)))
+        lengths = plain[paddings].translate(length_of)
+        if _NO_LENGTH in lengths:
+            return None
+        plain[before_tails] = lengths  # each tail is now a Pascal string
+        return struct.unpack(one_tail * len(stored), plain)
 
     def seal(self, record: bytes, place: bytes) -> bytes:
         """Encrypt a record, which is not empty, for its place."""

@@ -47,10 +47,11 @@ class State(NamedTuple):
 
     def open(self, part: Part, *, reverse: bool, pauses: bool) -> Cursor[Any]:
         """Open a cursor over one part."""
-        level = self.level
-        if part.generation is None:
-            return (level.walk if pauses else level.iterate)(part.start, part.end, reverse=reverse)
-        return BucketCursor(level.raw(reverse, pauses), part, self.epoch, self.report)
+        level, (start, end, zone, generation) = self.level, part
+        if zone is None or generation is None:
+            return (level.walk if pauses else level.iterate)(start, end, reverse=reverse)
+        raw = level.raw(reverse, pauses)
+        return BucketCursor(raw, start, end, zone, generation, epoch=self.epoch, report=self.report)
 
 
 class HiddenSnapshot(PlainView):
