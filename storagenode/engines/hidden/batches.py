@@ -27,17 +27,18 @@ from storagenode.engines.hidden.drafts import Draft, Entry
 from storagenode.engines.hidden.formats import END, FENCE_VALUE, FIRST, RECORDS, ROOT
 from storagenode.engines.hidden.layout import Layout
 from storagenode.engines.hidden.views import State
-from storagenode.engines.stop_keys import STOP_VALUE
 
-FULL: Final = 28
-"""The weight from which a bucket is divided. A record weighs 1, and 1 more for each 512 bytes, up to `HEAVIEST`."""
-FILL: Final = 24
+FULL: Final = 20
+"""The weight from which a bucket is divided. A Query reads whole buckets, but small ones need large directories."""
+FILL: Final = 16
 """The weight of the buckets that a long run of new records is divided into."""
-THIN: Final = 6
+THIN: Final = 4
 """The weight below which a shrinking bucket is joined to its neighbour."""
-HEAVIEST: Final = 8
+WEIGHT_BYTES: Final = 768
+HEAVIEST: Final = 5
+"""A record weighs 1, and 1 more for each `WEIGHT_BYTES` of its value, up to this."""
 DELETION_WEIGHT: Final = 2
-INSPECTED_EVERY: Final = 16
+INSPECTED_EVERY: Final = 10
 LITTERED: Final = 256
 """The weights of writes after which a bucket is inspected, and after which it is relabelled."""
 COUNTS_MAX: Final = 50_000
@@ -60,11 +61,14 @@ def weight_of(value: bytes | None) -> int:
     """Return what a mutation counts for."""
     if value is None:
         return DELETION_WEIGHT
-    return 1 if len(value) < 512 else min(1 + (len(value) >> 9), HEAVIEST)
+    return 1 if len(value) < WEIGHT_BYTES else min(1 + len(value) // WEIGHT_BYTES, HEAVIEST)
 
 
 def _total_weight(values: Iterable[bytes | None]) -> int:
-    return sum([1 if value and len(value) < 512 else weight_of(value) for value in values])
+    total = 0
+    for value in values:  # mostly one, for which a comprehension would cost twice as much
+        total += 1 if value and len(value) < WEIGHT_BYTES else weight_of(value)
+    return total
 
 
 class Ledger:
@@ -194,9 +198,9 @@ class Batch:
                 # A reported label may be gone. It must not be inspected, since this batch could use it again.
                 if Draft(self._stored_pages(bucket, self._load)).entry(bucket.label) is None:
                     continue
+                marks, old, size = bucket.marks, bucket.old, len(name)
                 for key, value in raw.read(name, name + END):
-                    is_mark = value in (STOP_VALUE, FENCE_VALUE)
-                    (bucket.marks if is_mark else bucket.old)[key[len(name) :]] = value
+                    (marks if value in cursors.MARKS else old)[key[size:]] = value
                 self._inspected[name] = bucket
 
     # --- placing ---
@@ -272,7 +276,8 @@ class Batch:
             yield from self._when_loaded(partial(self._rearrange, name))
             yield None
         for at, (name, changes) in enumerate(self._changes.items(), 1):
-            self.mutations += [(name + tail, value) for tail, value in changes.items()]
+            for tail, value in changes.items():
+                self.mutations.append((name + tail, value))
             if at % STEP_BUCKETS == 0:
                 yield None
         self.mutations += [(key, FENCE_VALUE) for key in self._fences]
@@ -385,8 +390,9 @@ class Batch:
 
     def _sorted(self, bucket: _Bucket, live: dict[bytes, bytes]) -> list[tuple[bytes, bytes]]:
         """Return the true tails of records, each with its encrypted one, in their order."""
-        tails = bucket.generation.cipher.decrypt_keys([b""] * len(live), list(live))
-        return sorted(zip(tails, live, strict=True))
+        cipher, stored = bucket.generation.cipher, list(live)
+        tails = cipher.decrypt_alike(stored, 0) or cipher.decrypt_keys([b""] * len(live), stored)
+        return sorted(zip(tails, stored, strict=True))
 
     def _join(self, bucket: _Bucket, neighbour: bytes, live: dict[bytes, bytes]) -> bool:
         """Give a neighbour, which is not read, these records, unless it has got many in this batch."""
