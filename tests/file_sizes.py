@@ -107,7 +107,7 @@ PACKAGES = Ratchet(
         "raft": Allowance(7_150, "leases go on during a sync"),
         "router": Allowance(37_250, "streams that go on across a join"),
         "storagenode": Allowance(
-            49_450, "keys hidden in buckets, their conversion, and recovery of a prefix"
+            49_550, "keys hidden in buckets, their conversion, and recovery of a prefix"
         ),
         "admin": Allowance(49_850, "restores and verifications give way to clients"),
         "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),

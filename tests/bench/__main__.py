@@ -32,7 +32,7 @@ _SUMMARIES = {
     "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
     "removal": "what removing much data does to another table",
     "erasure": "what an erasure costs as its table, a neighbour or the number of erasures grows",
-    "dead_records": "a queue's poll after many deletions or updates, also behind stuck messages, as a ratio to its first cost",
+    "dead_records": "what a queue's poll costs after many deletions or updates, also behind stuck messages",
     "watching": "what metrics, Contributor Insights and traces cost",
     "overload": "what a cluster serves past its capacity, and how soon it is well again",
     "failover": "how long writes stand still when a node is lost",
