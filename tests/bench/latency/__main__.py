@@ -3,7 +3,7 @@
 A small table gets 400 strong gets and 200 puts a second, of items of 1 KB. They never wait for an answer, and their
 latency counts from when they were due. The cluster has the default settings, but does not split by load.
 
-quiet          no job; the other rows have their ratio to this one
+quiet          no job; each other row has its ratios to quiet rounds of its own, since a machine's speed drifts
 JOB            only the requests count that were due while the job was seen to run; its result is checked
 scan           a reader of pages of 1 MB instead of a job
 indexed_puts   instead of the small table, puts with two indexes, a stream and recovery, at half their capacity
@@ -27,6 +27,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from statistics import median
+from typing import TypeVar
 
 from tests.bench.frame import markdown
 from tests.bench.latency import report
@@ -44,6 +45,7 @@ LATENCY_ROWS = sorted(
 CAPACITY_ROWS = [f"capacity.{name}" for name in CAPACITIES]
 DURATION_ROWS = [f"{name}.alone" for name in JOBS]
 ROWS = [*LATENCY_ROWS, *CAPACITY_ROWS, *DURATION_ROWS]
+_T = TypeVar("_T")
 
 
 class Clusters:
@@ -73,7 +75,6 @@ class Session:
 
     def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
-        self._quiet: report.Latencies | None = None
         self._beside_s: dict[str, float] = {}
         self.failed: list[str] = []
 
@@ -103,25 +104,25 @@ class Session:
     def latency(self, recorder: Recorder, row: str, benches: list[Bench]) -> Iterator[str]:
         (bench,), title = benches, row
         if row == QUIET:
-            rounds = self._take(bench.quiet())
+            quiet, rounds = [], self._take(bench.quiet())
         elif row == INDEXED:
+            quiet = self._take(bench.quiet())
             capacity, rounds = bench.indexed_puts()
             title = f"{row}, half of {capacity:,.0f} a second"
         else:
-            rounds = self._take(bench.beside(scan if row == SCAN else JOBS[row].work))
+            beside = bench.beside(scan if row == SCAN else JOBS[row].work)
+            quiet, rounds = self._in_turns([bench.quiet(), beside])
         spans = [span for each in rounds for span in each.spans]
         self._beside_s[row] = report.job_seconds(rounds)
         loops = {name: recorder.loop_of(pid, spans) for name, pid in bench.loops.items()}
-        yield _line(report.latency_line(title, rounds, self._quiet, loops))
+        yield _line(report.latency_line(title, rounds, report.latencies_of(quiet), loops))
         if self._options.stacks:
             yield from report.profile(loops, self._options.stacks)
-        if row == QUIET:
-            self._quiet = report.latencies_of(rounds)
 
-    def _in_turns(self, figures: list[Iterator[float]]) -> tuple[list[float], list[float]]:
-        """Return today's figures and the earlier commit's. Which of them goes first alternates."""
-        found: tuple[list[float], list[float]] = [], []
-        order = list(zip(found, figures, strict=False))
+    def _in_turns(self, sides: list[Iterator[_T]]) -> tuple[list[_T], list[_T]]:
+        """Return the rounds of one or two sides, such as two commits. Which side goes first alternates."""
+        found: tuple[list[_T], list[_T]] = [], []
+        order = list(zip(found, sides, strict=False))
         for _ in range(self._options.rounds):
             for kept, each in order:
                 kept.append(next(each))
@@ -172,8 +173,6 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     options.selected = {row for row in ROWS if re.search(options.rows, row)}
     if not options.selected:
         parser.error(f"no row matches {options.rows}; --help names them")
-    if options.selected.intersection(LATENCY_ROWS):
-        options.selected.add(QUIET)
     return options
 
 

@@ -48,7 +48,7 @@ def _by_loop(cells: list[str]) -> str:
 
 
 def latency_line(
-    name: str, rounds: Sequence[Round], quiet: Latencies | None, loops: Mapping[str, Loop]
+    name: str, rounds: Sequence[Round], quiet: Latencies, loops: Mapping[str, Loop]
 ) -> list[object]:
     """Return the cells of a row. The last of `loops` is the router's."""
     own, cells = latencies_of(rounds), []

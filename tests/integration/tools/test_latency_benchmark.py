@@ -66,7 +66,7 @@ def test_a_turn_has_the_cpu_time_of_the_loop_and_not_its_waits_or_other_threads(
 @pytest.mark.needs("cc")
 @pytest.mark.timeout(600)
 def test_a_job_gets_its_line_below_the_quiet_one():
-    flags = ["--rows=^restore$", "--rounds=1", "--seconds=0.3", "--items=400"]
+    flags = ["--rows=^(quiet|restore)$", "--rounds=1", "--seconds=0.3", "--items=400"]
     command = [sys.executable, "-m", "tests.bench", "latency", *flags]
     output = subprocess.check_output(command, cwd=ROOT, text=True)
     heading, _, *lines = (each.strip("| ").split(" | ") for each in output.strip().splitlines())
