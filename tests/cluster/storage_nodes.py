@@ -128,16 +128,16 @@ class StorageNodes:
                         return name
             return None
 
-        return await until(find, "a leader")
+        return await until(find, what="a leader")
 
     async def open_group(self):
-        nodes = [await until(lambda n=n: self.alive(n), f"{n} answers") for n in self.names]
+        nodes = [await until(lambda n=n: self.alive(n), what=f"{n} answers") for n in self.names]
 
         async def bootstrapped():
             replicas = [await self.replica(name, 0) for name in self.names]
             return all(replicas) and any(r.leader_node_id for r in replicas)
 
-        await until(bootstrapped, "group 0")
+        await until(bootstrapped, what="group 0")
         self.addresses = [
             ReplicaAddress(number, node.node_id, self.links[node.name], node.az)
             for number, node in enumerate(nodes, 1)
