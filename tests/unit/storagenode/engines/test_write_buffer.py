@@ -86,13 +86,20 @@ def test_a_drain_syncs_only_the_files_that_gain_the_most(buffering):
 
 
 @pytest.mark.parametrize(("small_kb", "goes_on"), [(290, True), (310, False)])
-def test_buffering_ends_when_it_gains_little(buffering, small_kb, goes_on):
+def test_buffering_ends_when_it_gains_little(buffering, monkeypatch, small_kb, goes_on):
     buffering.write_behind(pairs_of(0, 100) + pairs_of(1, 4 * small_kb, KB // 4))
+    drain, verdicts = buffering._drain, []
+
+    async def watched_drain():  # the clock decides how many turns a drain takes
+        verdicts.append(await drain())
+        return verdicts[-1]
+
+    monkeypatch.setattr(buffering, "_drain", watched_drain)
 
     async def run():
         buffering._is_full.set()
         draining = asyncio.create_task(buffering._keep_draining())
-        await until(lambda: buffering.budget.written_bytes > 500 * KB)
+        await until(lambda: verdicts)
         buffering.write_behind([(DATA, b"small")])
         draining.cancel()
 
