@@ -26,6 +26,7 @@ SMALL = (
     (mover, "DIRECT_FILES_MAX", 2),
     (mover, "FILE_BYTES", 2_000),
     (mover, "CHUNK_VALUES_MAX", 3),
+    (mover, "PIECE_VALUES", 3),
     (collector, "QUIET_S", 0.5),
     (collector, "SAMPLES", 12),
 )

@@ -5,6 +5,7 @@ import errno
 import os
 import random
 from contextlib import asynccontextmanager, closing
+from itertools import pairwise
 from pathlib import Path
 from unittest import mock
 
@@ -132,6 +133,28 @@ def test_a_deleted_range_gives_its_space_back_and_a_snapshot_keeps_it(tmp_path):
         asyncio.run(opened.delete_range(*ALL, 2000))
         assert list(opened.iterate(b"", b"\xff")) == []
         assert disk_bytes(tmp_path, "blob") + disk_bytes(tmp_path, "ldb") < MB / 20
+
+
+@pytest.mark.parametrize(("batch_s", "most"), [(0, 20), (0.0004, 3), (1, 1)])
+def test_a_move_ends_its_turns_by_the_clock(tmp_path, monkeypatch, batch_s, most):
+    pairs, batches, seen = pairs_of(20 * mover.PIECE_VALUES, 600), [], [0]
+
+    async def move():
+        moving = asyncio.create_task(opened._mover.move(pairs, set()))
+        while not moving.done():
+            await asyncio.sleep(0)
+            seen.append(len(batches))
+        await moving
+
+    with closing(EagerBlobEngine(tmp_path, [ALL])) as opened:
+        write = opened._store.write_in_place
+        monkeypatch.setattr(
+            opened._store, "write_in_place", lambda batch: batches.append(write(batch))
+        )
+        monkeypatch.setattr(opened._mover, "_now", lambda: batch_s * len(batches))
+        asyncio.run(move())
+        assert list(opened.iterate(*ALL)) == pairs
+    assert max(after - before for before, after in pairwise(seen)) == most
 
 
 @pytest.mark.parametrize(("free_files", "rewritten"), [(9, 1), (11, 2), (41, 5)])
