@@ -135,7 +135,7 @@ REWRITES = {
         "is_clean = True",
         "return True",
     ),
-    "a synced write is not synced": ("lost-write", LevelEngine, "write", "self.sync_log", ""),
+    "a synced write is not synced": ("lost-write", HiddenStore, "write", "self.sync_log", ""),
     "the log is not synced": ("lost-write", LevelEngine, "_sync_logs", "system.sync_data", ""),
     "a checkpoint flushes nothing": (
         "lost-write",
