@@ -112,7 +112,7 @@ PACKAGES = Ratchet(
         "admin": Allowance(49_850, "restores and verifications give way to clients"),
         "cli": Allowance(42_550, "counts before a loss, and the mark of a staging table"),
         "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(267_350, "the model, simulation and conversion of hidden keys"),
+        "tests": Allowance(267_450, "the model, simulation and conversion of hidden keys"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
         "docs": Allowance(850, "its size when this ratchet began"),
     },
