@@ -56,7 +56,7 @@ def test_a_copy_that_only_its_nodes_can_recognise_runs_beside_its_original(tmp_p
 
         moved = started("moved")
         copied = started("copy")
-        assert "is a copy of another cluster" in copied.log()
+        assert "is a copy of another cluster" in copied.log_path.read_text()
         assert put(copied, "copy") == {"old", "copy"}
         assert put(moved, "moved") == {"old", "moved"}
         ours, theirs = moved.status(), copied.status()
