@@ -6,6 +6,8 @@ import sys
 import time
 from collections import Counter
 from contextlib import contextmanager
+from functools import partial
+from itertools import repeat
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +15,7 @@ import pytest
 from tests.bench.capacity.load import Result
 from tests.bench.features.meters import ALL
 from tests.bench.latency import report
+from tests.bench.latency.__main__ import Session
 from tests.bench.latency.clients import GET, PUT, Sample, sample_of
 from tests.bench.latency.rounds import Round, Watch
 from tests.bench.latency.turns import LONG_S, Loop, Span, Turn, recording
@@ -109,6 +112,19 @@ def round_with(tail_s):
     latencies = [0.001] * 98 + [tail_s] * 2
     samples = [Sample(kind, 0, 0.0002, each) for kind in (GET, PUT) for each in latencies]
     return Round([Span(0, 2)], samples)
+
+
+def test_a_machine_that_slows_down_leaves_the_ratios_as_they_are():
+    session = Session(SimpleNamespace(rounds=3, stacks=0))
+    recorder = SimpleNamespace(loop_of=lambda *_: Loop(0, []))
+    for row, quiet_s in (("quiet", 0.002), ("restore", 0.002), ("import", 0.008)):
+        bench = SimpleNamespace(
+            quiet=partial(repeat, round_with(quiet_s)),
+            beside=lambda _, job_s=3 * quiet_s: repeat(round_with(job_s)),
+            loops={"router": 1},
+        )
+        (line,) = session.latency(recorder, row, [bench])
+        assert line.count("(3.0×)") == (0 if row == "quiet" else 2)
 
 
 def test_a_line_has_the_median_round_and_the_turns_of_all():
