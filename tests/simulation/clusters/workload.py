@@ -379,8 +379,8 @@ class Run(Preset):
         movers = [each for it in admins for each in it._reconcilers if type(each) is Moves]
         may_move = self._choosing.intersection(movers) or any(it.catalog.view.jobs for it in admins)
         # A replica from a snapshot adds no vote until a scrub has passed, so the wrong one could not be outvoted.
-        others = [each for _, each in choices if each.group_id == replica.group_id]
-        is_tied = any(each.is_copy for each in others if each is not replica)
+        others = [each for host, each in choices if host is not node]
+        is_tied = any(each.is_copy for each in others if each.group_id == replica.group_id)
         if draw < 0.5 and not (may_move or is_tied):
             what = "false " + machine.falsify(rng, replica.start, replica.end)
             world.falsified_groups.add(replica.group_id)
