@@ -13,7 +13,7 @@ in their caches; values travel beside it, by placeholder, as an expression's do.
 form takes it for a syntax error: it never writes without the condition.
 
 Differences: NOT_CONTAINS is false when there is no such attribute; ADD appends to lists; operands of the wrong
-type have an error text of their own; an update that only deletes does not create an item.
+type have an error text of their own.
 
 Sources: the developer guide's "Legacy conditional parameters"; behaviour of the service as observed by the
 authors of ScyllaDB's Alternator and of dynalite.
@@ -128,8 +128,6 @@ class LegacyUpdate(Update):
             [_action(*action) for action in actions],
             Usage(frozenset(), placeholders, names, (), ()),
         )
-        # Here, deleting members of a set also counts as removing.
-        self.creates_item = not actions or any(action != "DELETE" for action, _, _ in actions)
 
     def statement_size_max(self, values_size: int) -> int:
         """The size limit of an update expression does not apply to AttributeUpdates."""

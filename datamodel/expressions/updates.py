@@ -88,7 +88,7 @@ class Update:
         top_level_attributes: The item's attributes that it reads or changes, each once.
         nested_attributes: Names of the attributes into which a path leads.
         changed_attributes: The item's attributes that it changes, in whole or in part, each once.
-        creates_item: Whether it makes an item where there is none: unless it only removes attributes.
+        creates_item: Whether it makes an item where there is none: unless it only removes attributes or members of sets.
     """
 
     __slots__ = (
@@ -196,7 +196,7 @@ class Update:
             item: The normal item before the update, or just its key if there is none. It is not changed.
             values: Normal values for `values_used`, checked by `check_values`.
             key_names: Attributes that must not be changed.
-            item_exists: False if there is no item; REMOVE of a path that leads nowhere is then ignored.
+            item_exists: False if there is no item; a removal at a path that leads nowhere is then ignored.
 
         Raises:
             ValidationError: With the service's text; the item does not fit the expression.
@@ -276,7 +276,7 @@ class _Step:
     def __init__(self, action: Action) -> None:
         self.path = action.path
         self.name = str(action.path.elements[0])
-        self.is_removal = action.section == "REMOVE"
+        self.is_removal = action.section in ("REMOVE", "DELETE")
         self.source = action.value if isinstance(action.value, Value | Literal) else None
         self.change = _compile_action(action)
 
@@ -409,7 +409,7 @@ class _Plan:
     Attributes:
         steps: Indexes of the steps that end here, by member.
         plans: Plans for members into which paths lead.
-        is_removal: Whether only REMOVE leads here.
+        is_removal: Whether only REMOVE and DELETE lead here.
     """
 
     __slots__ = ("is_removal", "plans", "steps")

@@ -10,7 +10,7 @@ def check_adds_nothing(entry: TableEntry, action: Action) -> None:
     """Check an action on a table that has a `why_full`. The old item is unknown here, so the kind decides.
 
     Raises:
-        ItemCollectionSizeLimitExceededError: It is a put, or an update that does more than remove attributes.
+        ItemCollectionSizeLimitExceededError: It is a put, or an update that does more than remove.
             Every write of DynamoDB can end with this error, and SDKs do not take it for throttling.
     """
     if action.kind == PUT or (action.kind == UPDATE and not _only_removes(action)):

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.model.reference.expressions import attributes_of, holds, updated
-from tests.model.reference.steps import LEGACY, PARTIQL, Read, Write
+from tests.model.reference.steps import PARTIQL, Read, Write
 from tests.model.reference.tables import Table, ranks
 from tests.model.reference.values import Invalid, Item, Path, look_up, normal_item, project
 
@@ -47,7 +47,7 @@ class Database:
         old = new = self.item(write.table, write.item)
         errors = {_refusal(write, old, notation)} - {""}
         try:
-            new = _written(write, old, notation)
+            new = _written(write, old)
             write.table.check(new)
         except Invalid:
             errors.add(INVALID)
@@ -80,7 +80,7 @@ def _refusal(write: Write, old: Item, notation: str) -> str:
     return "" if holds(write.condition, old) else CONDITION_FAILED
 
 
-def _written(write: Write, old: Item, notation: str) -> Item:
+def _written(write: Write, old: Item) -> Item:
     match write.kind:
         case "Put":
             return normal_item(write.item)
@@ -91,8 +91,7 @@ def _written(write: Write, old: Item, notation: str) -> Item:
     if old:
         return updated(old, write.actions)
     # On an absent item, removals are ignored. An update that has nothing else creates no item.
-    removals = ("REMOVE", "DELETE") if notation == LEGACY else ("REMOVE",)
-    others = tuple(action for action in write.actions if action.name not in removals)
+    others = tuple(action for action in write.actions if action.name not in ("REMOVE", "DELETE"))
     return updated(normal_item(write.item), others) if others or not write.actions else {}
 
 

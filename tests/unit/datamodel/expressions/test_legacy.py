@@ -139,6 +139,8 @@ def test_only_deletes_create_no_item():
     assert not read_update(update_text([("DELETE", "a", None)]), None).creates_item
     assert read_update(update_text([("DELETE", "a", None), ("ADD", "b", ":b")]), None).creates_item
     assert not parse_update("REMOVE a, b.c", None).creates_item
+    assert not parse_update("REMOVE a DELETE b :b", None).creates_item
+    assert parse_update("DELETE a :a ADD b :b", None).creates_item
     assert parse_update("REMOVE a SET b = :b", None).creates_item
 
 
