@@ -15,10 +15,10 @@ scrape_configs:
       - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name]
         action: keep
         regex: quorate;metrics
-      # A pod that waits for its turn in an upgrade is not down.
+      # A pod that waits for its turn in an upgrade is not down, nor one that has ended and is only kept on record.
       - source_labels: [__meta_kubernetes_pod_phase]
-        action: drop
-        regex: Pending
+        action: keep
+        regex: Running
       - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_component]
         target_label: job
       - source_labels: [__meta_kubernetes_pod_name]

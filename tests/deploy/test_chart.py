@@ -307,13 +307,18 @@ def test_the_service_monitor_labels_targets_as_the_scrape_configuration_does():
         assert {"name": port["targetPort"], "containerPort": port["port"]} in ports
     (config,) = yaml.safe_load((DEPLOY / "prometheus/kubernetes.yml").read_text())["scrape_configs"]
     assert [
-        (rule["sourceLabels"], rule.get("targetLabel"), rule.get("regex"))
+        (rule["action"], rule["sourceLabels"], rule.get("targetLabel"), rule.get("regex"))
         for rule in endpoint["relabelings"]
     ] == [
-        (rule["source_labels"], rule.get("target_label"), rule.get("regex"))
-        for rule in config["relabel_configs"]
-        # Prometheus's operator adds the label `namespace` to the targets of every ServiceMonitor.
-        if rule.get("action") != "keep" and rule.get("target_label") != "namespace"
+        (
+            rule.get("action", "replace"),
+            rule["source_labels"],
+            rule.get("target_label"),
+            rule.get("regex"),
+        )
+        # A ServiceMonitor's selector does the work of the first rule, and the operator adds the label `namespace`.
+        for rule in config["relabel_configs"][1:]
+        if rule.get("target_label") != "namespace"
     ]
     assert '"watch"' in json.dumps(objects["NetworkPolicy/prometheus-to-metrics"])
 

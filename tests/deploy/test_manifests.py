@@ -579,14 +579,16 @@ def test_prometheus_finds_pods_under_the_jobs_of_the_alerts(name):
     for port in container["ports"]:
         target = {
             "__meta_kubernetes_pod_name": f"{name}-0",
+            "__meta_kubernetes_pod_phase": "Running",
             "__meta_kubernetes_pod_container_port_name": port["name"],
             **{
                 f"__meta_kubernetes_pod_label_{re.sub('[^a-zA-Z0-9]', '_', label)}": value
                 for label, value in template["metadata"]["labels"].items()
             },
         }
-        waiting = target | {"__meta_kubernetes_pod_phase": "Pending"}
-        assert _relabelled(waiting, config["relabel_configs"]) is None
+        for phase in ("Pending", "Succeeded", "Failed", "Unknown"):
+            not_running = target | {"__meta_kubernetes_pod_phase": phase}
+            assert _relabelled(not_running, config["relabel_configs"]) is None
         labels = _relabelled(target, config["relabel_configs"])
         if labels is not None:
             found.append((port["containerPort"], labels["job"], labels["instance"]))

@@ -29,8 +29,8 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       # The labels that deploy/prometheus/alerts.yml and the dashboards expect.
       relabelings:
-        # A pod that waits for its turn in an upgrade is not down.
-        - {action: drop, sourceLabels: [__meta_kubernetes_pod_phase], regex: Pending}
+        # A pod that waits for its turn in an upgrade is not down, nor one that has ended and is only kept on record.
+        - {action: keep, sourceLabels: [__meta_kubernetes_pod_phase], regex: Running}
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], targetLabel: job}
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_label_quorate_az], targetLabel: az}
