@@ -556,6 +556,13 @@ def memory_bytes() -> int:
     return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 
+def usable_cores() -> int:
+    """The cores that this thread may run on. Only Linux tells if those are fewer than the machine's."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
 def lacks_x86_64_v2(description: Path = Path("/proc/cpuinfo")) -> bool:
     """Whether this is an x86 processor without the instructions of the level x86-64-v2. Only Linux tells."""
     with contextlib.suppress(OSError), description.open() as lines:

@@ -1,6 +1,5 @@
-"""How much memory and CPU this process may have, by its control groups."""
+"""How much memory and CPU this process may have, by its control groups and its CPU affinity."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,11 +21,14 @@ def memory_limit(cgroups: Path = CGROUPS, own: Path = OWN_CGROUPS) -> int:
 
 
 def cpu_limit(cgroups: Path = CGROUPS, own: Path = OWN_CGROUPS) -> float:
-    """Cores that this process may use, in the sense of `memory_limit`. They can change while it runs."""
+    """Cores that this process may use, in the sense of `memory_limit`. They can change while it runs.
+
+    A process that is pinned to its own cores may have no quota, as on Kubernetes.
+    """
     limits = _numbers(
         _groups(cgroups, own, "cpu"), ("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")
     )
-    return min([os.cpu_count() or 1, *(quota / period for quota, period in limits)])
+    return min([system.usable_cores(), *(quota / period for quota, period in limits)])
 
 
 def _groups(cgroups: Path, own: Path, controller: str) -> set[tuple[Path, int]]:

@@ -11,6 +11,7 @@ from router.main import bodies_budget, bodies_bytes_max
 from runtime.process.limits import cpu_limit, memory_limit
 
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+CORES = len(os.sched_getaffinity(0))
 MIB = 1 << 20
 
 
@@ -54,10 +55,10 @@ def test_the_memory_of_a_container(tmp_path, files, own, limit):
 @pytest.mark.parametrize(
     ("files", "own", "cores"),
     [
-        ({}, "", os.cpu_count()),
-        ({"cpu.max": "max 100000\n"}, "0::/\n", os.cpu_count()),
+        ({}, "", CORES),
+        ({"cpu.max": "max 100000\n"}, "0::/\n", CORES),
         ({"cpu.max": "50000 100000\n"}, "0::/\n", 0.5),
-        ({"cpu.max": "900000000 100000\n"}, "0::/\n", os.cpu_count()),
+        ({"cpu.max": "900000000 100000\n"}, "0::/\n", CORES),
         ({"a/cpu.max": "25000 100000\n", "a/b/cpu.max": "50000 100000\n"}, "0::/a/b\n", 0.25),
         (
             {"cpu/a/cpu.cfs_quota_us": "8000\n", "cpu/a/cpu.cfs_period_us": "20000\n"},
@@ -67,7 +68,7 @@ def test_the_memory_of_a_container(tmp_path, files, own, limit):
         (
             {"cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"},
             "1:cpu:/\n",
-            os.cpu_count(),
+            CORES,
         ),
     ],
 )
@@ -76,6 +77,16 @@ def test_the_cores_of_a_container(tmp_path, files, own, cores):
         write(tmp_path / "groups" / name, text)
     write(tmp_path / "own", own)
     assert cpu_limit(tmp_path / "groups", tmp_path / "own") == cores
+
+
+def test_a_pinned_process_has_only_its_own_cores(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "cpu_count", lambda: 64)
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, [min(cores)])
+    try:
+        assert cpu_limit(tmp_path, tmp_path / "own") == 1
+    finally:
+        os.sched_setaffinity(0, cores)
 
 
 def test_bodies_take_a_part_of_it():
