@@ -15,9 +15,12 @@ from tests.packaging.installation import plain_environment
 from tests.packaging.pythons import run_pytest, step
 from tests.packaging.requirements import PROJECT
 
-TOOLS = ("boto3", "hypothesis", "pytest", "pytest-timeout", "pytest-xdist")
+TOOLS = ("hypothesis", "pytest", "pytest-timeout", "pytest-xdist")
 """What the tests themselves need. These get the versions of the running environment."""
+EXTRAS = PROJECT["optional-dependencies"]
 TESTS = (
+    # botocore must find roles and single sign-on.
+    "tests/integration/moving/test_credentials.py",
     # httptools must refuse malformed headers.
     "tests/unit/router/transports/test_http_server.py::test_what_is_no_http",
     # msgspec's errors must be a ValueError.
@@ -30,6 +33,12 @@ TESTS = (
     # LevelDB, encryption and numpy.
     "tests/local/replicas/test_failures.py",
 )
+TESTS_OF_EXTRAS = {
+    "aws": "tests/packaging/login_profile.py",
+    "kafka": "tests/local/triggers/test_destinations.py",
+    "sql": "tests/integration/cli/analytics/test_read_columns.py",
+}
+"""These extras are installed last, since one raises the lowest version of botocore."""
 CORPUS = "get_item/ or imports/ or execute_statement/selects"
 """The part of the corpus that runs on a real cluster, over HTTP and gRPC, as an expression for pytest's `-k`."""
 
@@ -37,7 +46,9 @@ CORPUS = "get_item/ or imports/ or execute_statement/selects"
 def main() -> None:
     """Install the lowest versions into a temporary environment, and run the tests there."""
     uv = [sys.executable, "-m", "uv", "--quiet"]
-    wanted = [*PROJECT["dependencies"], *(f"{name}=={version(name)}" for name in TOOLS)]
+    tools = [f"{name}=={version(name)}" for name in TOOLS]
+    # The extra `functions` brings boto3, which tests need, and which must fit the lowest botocore.
+    wanted = [*PROJECT["dependencies"], *EXTRAS["functions"], *tools]
     with tempfile.TemporaryDirectory(prefix="quorate-lowest-") as folder:
         python = str(Path(folder) / "bin" / "python")
         with step("installing the lowest versions"):
@@ -56,6 +67,10 @@ def main() -> None:
                 cwd=ROOT,
                 variables=variables,
             )
+        with step("the extras"):
+            extras = [each for name in TESTS_OF_EXTRAS for each in EXTRAS[name]]
+            subprocess.run([*uv, *install, *wanted, *extras], check=True)
+            run_pytest(python, *TESTS_OF_EXTRAS.values(), cwd=ROOT, variables=variables)
 
 
 if __name__ == "__main__":
