@@ -40,8 +40,6 @@ BATCH_GET_KEYS_MAX = 100
 BATCH_WRITE_ACTIONS_MAX = 25
 BATCH_SIZE_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of items that one BatchGetItem returns at most."""
-BATCH_PARTITION_SIZE_BYTES_MAX = 1024 * 1024
-"""Bytes of items from one partition after which a BatchGetItem reads no more of it."""
 TRANSACTION_SIZE_BYTES_MAX = 4 * 1024 * 1024
 """Maximum bytes of the items of one transaction together."""
 LIST_TABLES_LIMIT_MAX = 100

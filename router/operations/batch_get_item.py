@@ -1,14 +1,13 @@
 """BatchGetItem: up to 100 items of one or more tables by their keys; one message for each partition.
 
-Items that a partition left out because of their size are requested a second time, as far as the answer budget
-allows.
-The client has to request the rest again. Only a batch that has no results yet waits for budget.
+A partition answers about a megabyte at a time. What it left out is requested again, up to 16 MB in all, as far as
+the answer budget allows. The client has to request the rest. Only a batch that has no results yet waits for budget.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -20,7 +19,6 @@ from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from datamodel.limits import (
     BATCH_GET_KEYS_MAX,
-    BATCH_PARTITION_SIZE_BYTES_MAX,
     BATCH_SIZE_BYTES_MAX,
     ITEM_SIZE_BYTES_MAX,
 )
@@ -39,6 +37,9 @@ from router.measuring.events import note_read, note_throttled
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import open_tables
 from runtime.cluster.groups import GroupRequest
+
+_ANSWER_BYTES: Final = 1024 * 1024
+"""Bytes of items after which a partition ends one answer, so that its node is not held up."""
 
 _encode = msgspec.json.encode
 
@@ -82,19 +83,17 @@ class _Wanted:
 
 @dataclass(frozen=True, slots=True)
 class _Rest:
-    """The keys that a partition has left out, and how many more bytes it may return."""
+    """The keys that a partition has left out."""
 
     wanted: _Wanted
     entry: TableEntry
     wishes: list[_Wish]
-    size_max: int
 
     @property
     def room(self) -> int:
-        """The budget needed to read these keys, including the item that passes `size_max`."""
-        return (
-            min(self.size_max, (len(self.wishes) - 1) * ITEM_SIZE_BYTES_MAX) + ITEM_SIZE_BYTES_MAX
-        )
+        """The budget needed for the next answer, including the item that passes its limit."""
+        before_last = (len(self.wishes) - 1) * ITEM_SIZE_BYTES_MAX
+        return min(_ANSWER_BYTES, before_last) + ITEM_SIZE_BYTES_MAX
 
 
 def handle(request: BatchGetItemInput, call: Call) -> None:
@@ -170,7 +169,7 @@ class _Batch:
         wanted: _Wanted,
         entry: TableEntry,
         keys: list[_Wish],
-        size_max: int = BATCH_PARTITION_SIZE_BYTES_MAX,
+        size_max: int = _ANSWER_BYTES,
     ) -> None:
         strong = wanted.asked.ConsistentRead is True
         make, done = partial(self._reads, strong, size_max), partial(self._answered, wanted)
@@ -219,7 +218,7 @@ class _Batch:
         wanted: _Wanted,
         entry: TableEntry,
         wishes: list[_Wish],
-        request: GroupRequest,
+        _request: GroupRequest,
         outcome: Answer | DynamoDBError,
     ) -> None:
         """Process the answer of one partition."""
@@ -238,10 +237,9 @@ class _Batch:
                 wanted.projection,
                 wanted.found,
             )
-            units, size, given, is_watched = 0.0, self._size, 0, entry.usage.is_watched
+            units, size, is_watched = 0.0, self._size, entry.usage.is_watched
             for wish, value in zip(wishes, outcome.values, strict=False):
                 body, item_size = (None, 0) if value is None else unpack_item(value)
-                given += item_size
                 if size + item_size > BATCH_SIZE_BYTES_MAX:
                     wanted.unprocessed.add(wish.position)
                     continue
@@ -258,12 +256,8 @@ class _Batch:
             entry.usage.reads.used += units
             self._call.context.read_units += units
             wanted.units += units
-            left = wishes[len(outcome.values) :]
-            assert isinstance(request, GetEach)
-            if left and request.answer_max and given < request.size_max:
-                self._rests.append(_Rest(wanted, entry, left, request.size_max - given))
-            else:  # behind about a megabyte a partition reads no more
-                wanted.unprocessed.update(wish.position for wish in left)
+            if left := wishes[len(outcome.values) :]:
+                self._rests.append(_Rest(wanted, entry, left))
         self._left -= len(wishes)
         if self._left:
             return

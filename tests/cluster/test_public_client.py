@@ -20,7 +20,6 @@ def dynamodb(cluster):
 def test_an_answer_of_more_than_4_mb_arrives(cluster, dynamodb):
     client = WireClient(cluster.http)
     request = dynamodb_pb2.BatchGetItemRequest()
-    # A partition gives a batch about 1 MB, so the items are spread over tables.
     names = [f"public-client-{number}" for number in range(6)]
     for name in names:
         create_table(cluster, 1, name)

@@ -47,14 +47,14 @@ def test_batch_writer_fills_and_empties_a_table(resource, things):
 def test_what_does_not_fit_an_answer_comes_back_to_be_asked_for_again(resource, things):
     table = resource.Table(things)
     with table.batch_writer() as batch:
-        for n in range(20):
-            batch.put_item(Item={"pk": "large", "sk": n, "text": "x" * 200_000})
-    keys = [{"pk": "large", "sk": n} for n in range(20)]
+        for n in range(45):
+            batch.put_item(Item={"pk": "large", "sk": n, "text": "x" * 400_000})
+    keys = [{"pk": "large", "sk": n} for n in range(45)]
     answer = resource.batch_get_item(RequestItems={things: {"Keys": keys}})
-    assert 0 < len(answer["Responses"][things]) < 20
+    assert 0 < len(answer["Responses"][things]) < 45
     assert answer["UnprocessedKeys"][things]["Keys"]
     found = batch_get(resource, things, keys)
-    assert sorted(int(item["sk"]) for item in found) == list(range(20))
+    assert sorted(int(item["sk"]) for item in found) == list(range(45))
 
 
 def test_batches_over_grpc(cluster, things):

@@ -193,16 +193,16 @@ def test_a_repeated_put_keeps_its_request_id(harness):
     assert first.request_id == second.request_id
 
 
-def test_one_partition_gives_about_a_megabyte(harness):
-    large = "x" * 300_000
-    for name in "abcdefgh":
-        harness.put({**key(name), "x": {"S": large}})
-    asked = {"Keys": [key(name) for name in "abcdefgh"], "AttributesToGet": ["pk"]}
-    answer = batch_get(harness, Things=asked)
-    # The fourth item takes it past the limit and is the last.
-    assert answer == {
-        "Responses": {"Things": [key(name) for name in "abcd"]},
-        "UnprocessedKeys": {"Things": {**asked, "Keys": [key(name) for name in "efgh"]}},
+@pytest.mark.parametrize(
+    ("count", "length", "given"), [(10, 389_000, 10), (100, 15_000, 100), (45, 400_000, 41)]
+)
+def test_one_partition_gives_up_to_sixteen_megabytes(harness, count, length, given):
+    keys = [key(f"k{n}") for n in range(count)]
+    harness.put(*({**each, "x": {"S": "x" * length}} for each in keys))
+    asked = {"Keys": keys, "AttributesToGet": ["pk"]}
+    assert batch_get(harness, Things=asked) == {
+        "Responses": {"Things": keys[:given]},
+        "UnprocessedKeys": {"Things": {**asked, "Keys": keys[given:]}} if given < count else {},
     }
 
 
