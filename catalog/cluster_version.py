@@ -25,7 +25,10 @@ class Version(IntEnum):
     RC3 = 2
     """Earlier builds of 1.0.0rc3."""
     HIDDEN_KEYS = 3
-    """1.0.0rc3: a disk that encrypts also hides the keys of its engine (`storagenode.engines.hidden`)."""
+    """1.0.0rc3: a disk that encrypts also hides the keys of its engine (`storagenode.engines.hidden`).
+
+    A transaction's token is stored with a digest of its meaning (`router.transactions.identities`).
+    """
 
 
 NEWEST: Final = max(Version)

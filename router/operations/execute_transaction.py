@@ -40,8 +40,10 @@ from router.statements.preparation import prepare_all
 from router.statements.statements import check_write, key_of_statement, write_action
 from router.tables.lookup import authorise_table, find_table, known_table, unless_denied
 from router.transactions.endings import cancelled, check_payload
+from router.transactions.identities import RequestIdentity
+from router.transactions.meanings import meaning_of_statement
 from router.transactions.reads import TransactedRead, read_transacted
-from router.transactions.writes import TransactedWrite, TransactedWrites, identify
+from router.transactions.writes import TransactedWrite, TransactedWrites
 
 MIXED: Final = (
     "ExecuteTransaction API does not support both read and write operations in the same request."
@@ -224,11 +226,20 @@ class _Transaction:
     def _transaction(self, actions: Sequence[TransactedWrite]) -> TransactedWrites:
         request, call = self._request, self._call
         members = request.TransactStatements
+        meanings = (
+            meaning_of_statement(one, member.ReturnValuesOnConditionCheckFailure == ALL_OLD)
+            for one, member in zip(self._prepared, members, strict=True)
+            if isinstance(one, _Write)
+        )
         return TransactedWrites(
             call,
             actions,
-            identify(
-                call, request.ClientRequestToken, members, request.ReturnConsumedCapacity or "NONE"
+            RequestIdentity(
+                call,
+                request.ClientRequestToken,
+                meanings,
+                members,
+                request.ReturnConsumedCapacity or "NONE",
             ),
             request.ReturnConsumedCapacity,
             lambda shown: call.succeed(b"{%b}" % b",".join([b'"Responses":[]', *shown])),

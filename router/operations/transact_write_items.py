@@ -30,7 +30,9 @@ from router.items.write_path import (
 )
 from router.routing.partition_map import TableEntry
 from router.transactions.endings import check_payload
-from router.transactions.writes import TransactedWrite, TransactedWrites, identify
+from router.transactions.identities import RequestIdentity
+from router.transactions.meanings import meaning_of_action
+from router.transactions.writes import TransactedWrite, TransactedWrites
 
 NO_ACTION: Final = (
     "Invalid Request: TransactWriteRequest should contain Delete or Put or Update request"
@@ -62,9 +64,10 @@ def handle(request: TransactWriteItemsInput, call: Call) -> None:
             TransactedWrite(each.asked.TableName, each.action, each.key, each.item)
             for each in changes
         ],
-        identify(
+        RequestIdentity(
             call,
             request.ClientRequestToken,
+            map(_Change.meaning, changes),
             request.TransactItems,
             request.ReturnConsumedCapacity or "NONE",
             request.ReturnItemCollectionMetrics or "NONE",
@@ -84,6 +87,13 @@ class _Change:
     item: ReadOnlyItem
     body: bytes
     size: int
+
+    def meaning(self) -> bytes:
+        """Return what a repeat of the action must mean too."""
+        asked = self.asked
+        returns_old = asked.ReturnValuesOnConditionCheckFailure == ALL_OLD
+        head = _KINDS[type(asked)], asked.TableName, returns_old
+        return meaning_of_action(head, self.body, self.expressions)
 
     def key(self, entry: TableEntry) -> bytes | None:
         """Return the keyspace key of the item; None if the table has other keys."""

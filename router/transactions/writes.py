@@ -4,8 +4,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from hashlib import blake2b
-from typing import Any, Final
+from typing import Final
 
 from catalog.tables.encryption import check_is_accessible
 from catalog.tables.table_descriptions import table_name_of
@@ -16,7 +15,6 @@ from datamodel.errors import (
     ResourceNotFoundError,
     ValidationError,
 )
-from datamodel.items.encoded_items import encode_sorted
 from datamodel.items.items import ReadOnlyItem
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item
@@ -34,20 +32,19 @@ from router.transactions.endings import (
     first_code,
     shown_collections,
 )
+from router.transactions.identities import RequestIdentity
 from router.transactions.limits import check_limits
 from router.transactions.one_cluster import TablesApartError, open_together
 from router.transactions.read_coordinator import Ending as ReadEnding
 from router.transactions.read_coordinator import Read, ReadTransaction
-from router.transactions.token_lookup import TokenLookup, recent_conversion_ms
+from router.transactions.token_lookup import Finding, TokenLookup, recent_conversion_ms
 from router.transactions.write_coordinator import WriteTransaction
 from router.transactions.write_parts import (
-    ID_SIZE,
     Cancelled,
     Committed,
     Ending,
     Repeated,
     TableAction,
-    TransactionIdentity,
     Unfit,
 )
 
@@ -55,24 +52,6 @@ _MISFITS: Final = (ResourceNotFoundError, ValidationError)
 """The errors with which a coordinator ends before the token's partition has answered."""
 _FAILED: Final = "ConditionalCheckFailed"
 _DUPLICATE: Final = Reason("DuplicateItem", DuplicateItemError.default_message)
-
-
-def identify(call: Call, token: str | None, *content: Any) -> TransactionIdentity:
-    """The identity of a request with a `ClientRequestToken`.
-
-    Args:
-        call: The request's call.
-        token: The token, None if there is none.
-        content: What must be the same the next time. Members may come in any order: clients that keep them in hash
-            tables send them as these fall out.
-    """
-    if token is None:
-        return TransactionIdentity()
-    named = f"{call.services.account_id} {token}".encode("utf-8", "surrogatepass")
-    return TransactionIdentity(
-        blake2b(named, digest_size=ID_SIZE).digest(),
-        blake2b(encode_sorted(content), digest_size=ID_SIZE).digest(),
-    )
 
 
 @dataclass(slots=True)
@@ -108,7 +87,7 @@ class TransactedWrites:
         self,
         call: Call,
         writes: Sequence[TransactedWrite],
-        identity: TransactionIdentity,
+        identity: RequestIdentity,
         show: str | None,
         answer: Callable[[list[bytes]], None],
         *,
@@ -134,14 +113,17 @@ class TransactedWrites:
 
     def start(self) -> None:
         """Find the tables, then do everything or nothing."""
-        open_together(
-            self._call, [write.reference for write in self._writes], self._run, self.refuse
-        )
+        references = [write.reference for write in self._writes]
+        self._identity.digest(lambda: open_together(self._call, references, self._run, self.refuse))
 
     def refuse(self, refusal: DynamoDBError | Cancelled) -> None:
         """Refuse a request that does not fit its tables, unless its token is known. They may have changed since."""
+        self._identity.digest(partial(self._refuse, refusal))
+
+    def _refuse(self, refusal: DynamoDBError | Cancelled) -> None:
+        identity = self._identity.current
         call, services = self._call, self._call.services
-        if not self._identity.token:
+        if not identity.token:
             call.guard(self._tell)(refusal)
             return
         found = [known_table(call, write.reference) for write in self._writes]
@@ -156,9 +138,14 @@ class TransactedWrites:
                 self._authorise(found)
             call.guard(self._tell)(done or refusal)
 
-        TokenLookup(
-            services, self._identity, call.deadline, call.context.timeline, call.guard(go_on)
-        ).start(clusters, list(smallest.items()))
+        def looked(finding: Finding) -> None:
+            if self._identity.tries_other(finding):
+                call.guard(lambda _: self._refuse(refusal))(None)
+            else:
+                call.guard(go_on)(finding)
+
+        lookup = TokenLookup(services, identity, call.deadline, call.context.timeline, looked)
+        lookup.start(clusters, list(smallest.items()))
 
     def _authorise(self, found: Sequence[TableEntry | None]) -> None:
         """Authorise the call for all its tables. Opening them has stopped at the first that is missing."""
@@ -184,7 +171,8 @@ class TransactedWrites:
         services = call.services
         if call.operation == "ExecuteTransaction":
             call.tally = involve(entries, OperationType="Write")
-        check_limits(call, entries, is_write=True, may_be_done=bool(self._identity.token))
+        identity = self._identity.current
+        check_limits(call, entries, is_write=True, may_be_done=bool(identity.token))
         parts = [
             TableAction(entry, partial(self._make, write, entry))
             for entry, write in zip(entries, self._writes, strict=True)
@@ -192,7 +180,7 @@ class TransactedWrites:
         WriteTransaction(
             services,
             parts,
-            self._identity,
+            identity,
             call.deadline,
             call.context.timeline,
             self._ended,
@@ -213,7 +201,7 @@ class TransactedWrites:
         return action
 
     def _ended(self, ending: Ending) -> None:
-        if isinstance(ending, TablesApartError):
+        if isinstance(ending, TablesApartError) or self._identity.tries_other(ending):
             self._call.guard(lambda _: self.start())(None)
         elif isinstance(ending, _MISFITS) or (isinstance(ending, Cancelled) and ending.is_unfit):
             refusal = ending

@@ -91,3 +91,29 @@ async def test_a_next_token_holds_for_a_map_parameter_in_another_order(length):
         select |= {"NextToken": first["NextToken"], "Parameters": [{"M": dict(members[::-1])}]}
         second = await database.call("ExecuteStatement", **select)
     assert sorted(item["pk"]["S"] for item in first["Items"] + second["Items"]) == ["a", "b"]
+
+
+@on_loop
+async def test_a_large_transaction_is_known_again_by_its_meaning():
+    """Its digest takes several turns of the loop, and the last action counts like the first."""
+    async with started() as database:
+
+        async def transact(members, last="1"):
+            items = [item_of(key, 150_000, tags={"SS": members}) for key in "abc"]
+            update = {
+                "TableName": "items",
+                "Key": {"pk": {"S": "count"}},
+                "UpdateExpression": "ADD n :n SET v = :v",
+                "ExpressionAttributeValues": {":n": {"N": last}, ":v": {"M": items[0]}},
+            }
+            actions = [{"Put": {"TableName": "items", "Item": item}} for item in items]
+            actions.append({"Update": update})
+            await database.call("TransactWriteItems", TransactItems=actions, ClientRequestToken="t")
+
+        await database.create()
+        await transact(["new", "paid"])
+        await transact(["paid", "new"])
+        with pytest.raises(Refused, match="IdempotentParameterMismatchException"):
+            await transact(["new", "paid"], last="2")
+        got = await database.call("GetItem", TableName="items", Key={"pk": {"S": "count"}})
+        assert got["Item"]["n"] == {"N": "1"}

@@ -10,6 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from catalog.cluster_version import SETTING, Version
+from catalog.rows import SettingRow
 from datamodel.errors import InternalServerError
 from proto.wire.messages import (
     ActionResult,
@@ -304,6 +306,34 @@ def test_what_partitions_are_told_of_a_token(harness):
     assert first[0] != other[0] != foreign[0]
     assert other[1] == foreign[1]
     assert without == (b"", bytes(16))
+
+
+@pytest.mark.parametrize(
+    ("version", "digests"),
+    [
+        (Version.RC2, ["", ""]),
+        (Version.HIDDEN_KEYS, ["", ""]),
+    ],
+)
+def test_stored_digests_stay_as_each_release_made_them(harness, version, digests):
+    """Otherwise a request that is repeated across an upgrade would be refused."""
+    harness.catalog.change([SettingRow(SETTING, {"value": int(version)}, 1)])
+    update = {
+        "TableName": "Things",
+        "Key": {"pk": {"S": "b"}},
+        "UpdateExpression": "SET #x = if_not_exists(y[0], :n) + :n REMOVE z",
+        "ConditionExpression": "NOT y IN (:n) OR y BETWEEN :n AND :n AND size(z) > :n",
+        "ExpressionAttributeNames": {"#x": "x"},
+        "ExpressionAttributeValues": {":n": {"N": "1.0"}},
+    }
+    transact(harness, put("a", x={"SS": ["q", "p"]}), {"Update": update}, ClientRequestToken="t")
+    statements = [
+        {"Statement": "INSERT INTO Things VALUE {'pk': 'c'}"},
+        {"Statement": "UPDATE Things SET x = <<2, 1>> WHERE pk = 'a' AND y IS MISSING"},
+    ]
+    harness.ok("ExecuteTransaction", TransactStatements=statements, ClientRequestToken="u")
+    decisions = [r.step for r in harness.storage.requests if r.step.kind == DECIDE]
+    assert [step.digest.hex() for step in decisions] == digests
 
 
 def test_a_repeated_request_reads_its_items_only_for_its_capacity(harness):
