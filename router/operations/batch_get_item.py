@@ -1,7 +1,7 @@
 """BatchGetItem: up to 100 items of one or more tables by their keys; one message for each partition.
 
-A partition answers about a megabyte at a time. What it left out is requested again, up to 16 MB in all, as far as
-the answer budget allows. The client has to request the rest. Only a batch that has no results yet waits for budget.
+A partition answers about a megabyte at a time. What it left out is requested again, as far as the answer
+budget allows. The client has to request the rest. Only a batch that has no results yet waits for budget.
 """
 
 from collections.abc import Iterator
@@ -24,6 +24,7 @@ from datamodel.limits import (
 )
 from proto.wire.items import unpack_item
 from proto.wire.messages import Answer, GetEach, Values
+from router.admission.answer_budget import ASKED_BYTES_MAX
 from router.admission.capacity import consumed_capacities, read_units
 from router.call import Call
 from router.items.batches import DUPLICATE_KEYS, Share, count_overload
@@ -40,6 +41,8 @@ from runtime.cluster.groups import GroupRequest
 
 _ANSWER_BYTES: Final = 1024 * 1024
 """Bytes of items after which a partition ends one answer, so that its node is not held up."""
+_BUDGET_MAX: Final = ASKED_BYTES_MAX // 2
+"""The budget that one batch may reserve. It keeps it until its end, and a partition may be slow to answer."""
 
 _encode = msgspec.json.encode
 
@@ -132,7 +135,17 @@ def _prepare(entry: TableEntry, wish: _Wish) -> None:
 class _Batch:
     """A batch under way."""
 
-    __slots__ = ("_busy", "_call", "_error", "_left", "_rests", "_show", "_size", "_tables")
+    __slots__ = (
+        "_busy",
+        "_call",
+        "_error",
+        "_left",
+        "_reserved",
+        "_rests",
+        "_show",
+        "_size",
+        "_tables",
+    )
 
     def __init__(self, call: Call, show: str | None, tables: list[_Wanted]) -> None:
         self._call = call
@@ -140,6 +153,7 @@ class _Batch:
         self._tables = tables
         self._left = 0
         self._size = 0
+        self._reserved = 0
         self._rests: list[_Rest] = []
         self._error: DynamoDBError | None = None
         self._busy: list[TableEntry] = []
@@ -271,7 +285,8 @@ class _Batch:
 
         Wait for budget only if there are no results yet.
         """
-        most = min(sum(rest.room for rest in self._rests), BATCH_SIZE_BYTES_MAX - self._size)
+        needed = sum(rest.room for rest in self._rests)
+        most = min(needed, BATCH_SIZE_BYTES_MAX - self._size, _BUDGET_MAX - self._reserved)
         has_place = most >= ITEM_SIZE_BYTES_MAX
         room = self._call.take_budget(ITEM_SIZE_BYTES_MAX, most) if has_place else 0
         if room or any(wanted.is_read for wanted in self._tables):
@@ -282,6 +297,7 @@ class _Batch:
 
     def _read_rests(self, room: int) -> None:
         """Request as much as the reserved budget allows. The rest stays unprocessed."""
+        self._reserved += room
         rests, self._rests = self._rests, []
         asked = []
         for rest in rests:

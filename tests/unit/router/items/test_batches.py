@@ -194,9 +194,9 @@ def test_a_repeated_put_keeps_its_request_id(harness):
 
 
 @pytest.mark.parametrize(
-    ("count", "length", "given"), [(10, 389_000, 10), (100, 15_000, 100), (45, 400_000, 41)]
+    ("count", "length", "given"), [(10, 389_000, 10), (100, 15_000, 100), (40, 389_000, 20)]
 )
-def test_one_partition_gives_up_to_sixteen_megabytes(harness, count, length, given):
+def test_one_partition_gives_at_least_what_a_new_table_gives_on_aws(harness, count, length, given):
     keys = [key(f"k{n}") for n in range(count)]
     harness.put(*({**each, "x": {"S": "x" * length}} for each in keys))
     asked = {"Keys": keys, "AttributesToGet": ["pk"]}
