@@ -20,6 +20,7 @@ from cli.applying.planning.steps import Plan, Step
 from cli.applying.settings import CAN_BE_LEFT_OUT, Setting
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Refused
+from cli.client.passing_errors import Cause
 
 SENDS_MAX: Final = 3
 """How often one request is sent. A second time helps if something else was in the way; more than three mean that
@@ -99,7 +100,7 @@ def _was_shown(step: Step, plan: Plan, shown: Plan) -> bool:
 def _problem(step: Step, live: Live, refusal: Refused | None, sends: int) -> str:
     """Say why a step that was just sent has not worked; empty if it is worth sending again."""
     if refusal is not None:
-        if refusal.code == "ResourceInUseException" and sends < SENDS_MAX:
+        if refusal.cause is Cause.TABLE_BUSY and sends < SENDS_MAX:
             return ""
         reason = f"{refusal.code}: {refusal.reason}"
     elif step.about is not None and step.about in live.failures:

@@ -16,6 +16,7 @@ from cli.benchmarking.requests import Calls, Requests, WrongAnswer
 from cli.benchmarking.tally import Outcomes, Tally
 from cli.benchmarking.workloads import Plan, Schedule
 from cli.client.endpoints import error_of
+from cli.client.passing_errors import Cause, cause_of
 
 LOOK_S: Final = 0.1
 """How often a generator looks for orders and for requests that are out of time. A person notices no less."""
@@ -23,9 +24,6 @@ STOPPING_S: Final = 1.0
 """How long requests in flight may still take after an interruption."""
 _BURST_MAX: Final = 16
 """The requests that are sent in a row. An answer that lies unread meanwhile would seem slower than it was."""
-_THROTTLES: Final = frozenset(
-    ("ProvisionedThroughputExceededException", "RequestLimitExceeded", "ThrottlingException")
-)
 _CAUSE_CHARACTERS_MAX: Final = 80
 
 
@@ -118,7 +116,8 @@ class Generator:
     def _on_answer(self, connection: Connection, status: int, body: bytes) -> None:
         if status != 200:
             cause = _cause_of(status, body)
-            self._on_failure(connection, cause, status == 429 or cause in _THROTTLES)
+            is_throttled = cause_of("", cause, status=status) is Cause.THROTTLING
+            self._on_failure(connection, cause, is_throttled)
             return
         calls, outcomes, due_s, sent_s = self._flights[connection]
         try:

@@ -105,17 +105,12 @@ class BenchTable:
         return time.perf_counter() - began_s
 
     def _send_deletion(self, endpoint: Endpoint) -> None:
-        pauses = endpoint.pauses()
-        while True:
-            try:
-                endpoint.call("DeleteTable", {"TableName": self.name})
-                return
-            except Refused as refusal:
-                if refusal.code == "ResourceNotFoundException":
-                    return
-                if refusal.code != "ResourceInUseException":  # it is still being created
-                    raise
-                pauses.wait(str(refusal))
+        try:
+            # It may still be being created.
+            endpoint.call("DeleteTable", {"TableName": self.name}, awaits_table=True)
+        except Refused as refusal:
+            if refusal.code != "ResourceNotFoundException":
+                raise
 
     def _write(self, requests: Requests, count: int, err: TextIO | None) -> None:
         def refuse(_key: str, reason: str) -> None:

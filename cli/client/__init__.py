@@ -3,10 +3,12 @@
 flags.py             the flags for endpoints, pace and previews
 choosing.py          opens the endpoints that those flags name
 endpoints.py         signed calls with retries
+passing_errors.py    which errors pass, and what ends them (pure)
 transport.py         HTTP
 pipelining.py        several requests at once on one connection
 tables.py            listing, describing and creating tables
 definitions.py       what a table's description says (pure)
+policies.py          compares resource policies by their meaning (pure)
 keys.py              keys as users type and read them (pure)
 pacing.py            how fast a table is read and written
 scanning.py          the parallel scan

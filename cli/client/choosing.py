@@ -181,7 +181,10 @@ def endpoint_of(
         except StoreRefused as error:
             raise CommandFailed(str(error)) from None
     url = (tables_url or aws_url("dynamodb", region)) if place == AWS else place
-    endpoint = create(url, region, credentials, streams_url=streams_url)
+    url_of_service = partial(profiles.aws_service_url, profile, region)
+    endpoint = create(
+        url, region, credentials, streams_url=streams_url, url_of_service=url_of_service
+    )
     endpoint.variables = [name for name in variables if name in given]
     return endpoint
 

@@ -16,6 +16,7 @@ import msgspec
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import QUIET_WAIT_S
+from cli.client.passing_errors import RETRIED, Cause, cause_of, is_failure, status_passes
 from cli.client.pipelining import Answer
 from cli.client.transport import HttpTransport, Transport, tls_context
 from cli.connecting.aws_hosts import aws_region_of, proxy_for, streams_url_of
@@ -36,36 +37,26 @@ _EXPIRED: Final = ("ExpiredTokenException", "ExpiredToken")
 _UNKNOWN_KEY: Final = "UnrecognizedClientException"
 _DENIALS: Final = (301, 302, 303, 307, 308, 401, 403, 407)
 """The statuses with which a proxy refuses a caller, or sends it to a page for signing in."""
-_TOO_MANY_AT_ONCE: Final = re.compile(
-    r"simultaneous|concurrent|too many operations|\brate\b", re.IGNORECASE
-)
-"""Tells a limit that passes from an account's quota, for which CreateTable has the same error."""
-_PASSING: Final = frozenset(
-    (
-        "LimitExceededException",
-        "ProvisionedThroughputExceededException",
-        "ReplicatedWriteConflictException",
-        "RequestLimitExceeded",
-        "ThrottlingException",
-        "TransactionConflictException",
-    )
-)
 
 
 class Refused(CommandFailed):
-    """An endpoint answered with a permanent error.
+    """An endpoint answered with an error that was not waited out.
 
     Attributes:
         code: Such as ValidationException.
         reason: Its message.
         body: The whole answer, in which some errors have further members.
+        cause: Whether and when it passes.
     """
 
-    def __init__(self, url: str, operation: str, code: str, reason: str, body: bytes = b"") -> None:
+    def __init__(
+        self, url: str, operation: str, code: str, reason: str, body: bytes = b"", status: int = 400
+    ) -> None:
         super().__init__(f"{url} refuses {operation}: {code}: {reason}")
         self.code = code
         self.reason = reason
         self.body = body
+        self.cause = cause_of(operation, code, reason, status)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +126,7 @@ class Sent(NamedTuple):
     @property
     def may_have_worked(self) -> bool:
         """Whether it has taken effect, or may still do so."""
-        return self.answer is None or self.answer[0] == 200 or _is_failure(self.answer[0])
+        return self.answer is None or self.answer[0] == 200 or is_failure(self.answer[0])
 
 
 class _Api(NamedTuple):
@@ -186,12 +177,14 @@ class Endpoint:
         transport: Transport | None = None,
         silence_s_max: float | None = None,
         streams_url: str = "",
+        url_of_service: Callable[[str], str] = lambda _service: "",
         on_wait: OnWait | None = None,
     ) -> None:
         """Create it without connecting. Raises `CommandFailed` if the URL or the bundle cannot be used.
 
         A `transport` takes the place of HTTP. With `silence_s_max`, a call fails for good when the endpoint is
-        silent for that long; otherwise it is sent again after `transport.TIMEOUT_S`.
+        silent for that long; otherwise it is sent again after `transport.TIMEOUT_S`. `url_of_service` returns
+        the URL that the user's settings give another of AWS's services, or an empty text for the usual one.
         """
         found = re.fullmatch(
             r"https?://(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(/[\w./~-]*)?", url, re.ASCII
@@ -209,6 +202,7 @@ class Endpoint:
         self.credentials = key if isinstance(key, Credentials) else Credentials.fixed(key)
         self._tls = tls_context(ca_bundle) if url.startswith("https:") else None
         self._tables_url, self._streams_url = url, streams_url or streams_url_of(url)
+        self._url_of_service = url_of_service
         self.variables: list[str] = []
         self._transport = transport
         self._hosts: dict[str, _Host] = {}
@@ -223,7 +217,12 @@ class Endpoint:
 
     def service(self, signing_name: str, target_prefix: str) -> "Endpoint":
         """Return a client for another service on the same side that speaks AWS's JSON 1.1, such as KMS."""
-        url = aws_url(signing_name, self.region) if self.is_aws else self._tables_url
+        url = self._tables_url
+        if self.is_aws:
+            try:
+                url = self._url_of_service(signing_name) or aws_url(signing_name, self.region)
+            except StoreRefused as error:
+                raise CommandFailed(str(error)) from None
         return self._client_of(_Api(signing_name, target_prefix, "1.1"), url)
 
     def with_retries(
@@ -263,6 +262,7 @@ class Endpoint:
         guard: Callable[[], None] | None = None,
         *,
         permanent: Container[str] = (),
+        awaits_table: bool = False,
         headers: Mapping[str, str] | None = None,
         on_doubt: Callable[[], None] = lambda: None,
         sent: Sent | None = None,
@@ -273,10 +273,10 @@ class Endpoint:
         whose codes are in `permanent` are not retried; the code of an answer without JSON is like `HTTP 500`.
         Further `headers` have names in lower case, and are signed. `on_doubt` is called after each attempt whose
         outcome is not known, and which may thus take effect even after this call has returned. With `sent`, the
-        first attempt is that one.
+        first attempt is that one. With `awaits_table`, it also waits until another change of the table has ended.
 
         Raises:
-            Refused: The endpoint answered with a permanent error.
+            Refused: The endpoint answered with an error that is not waited out.
             CommandFailed: The command cannot go on.
             Stopped: `stop` was set.
         """
@@ -306,9 +306,9 @@ class Endpoint:
                 on_doubt()
                 self._wait_for_answer(pauses, error)
                 continue
-            if _is_failure(status):
+            if is_failure(status):
                 on_doubt()
-            if not self._host.has_answered and not _is_failure(status):
+            if not self._host.has_answered and not is_failure(status):
                 self._host.has_answered = True
                 pauses = self.pauses()
             try:
@@ -317,18 +317,18 @@ class Endpoint:
                     return msgspec.json.decode(data or b"{}", type=shape)
                 code, reason = error_of(data)
             except (msgspec.MsgspecError, UnicodeError):
-                if not _is_failure(status) and status != 429:
+                if not is_failure(status) and status != 429:
                     raise CommandFailed(
                         f"{self.url} does not answer as DynamoDB does (HTTP {status})"
                     ) from None
                 code, reason = f"HTTP {status}", "no reason given"
-            refusal = Refused(self.url, operation, code, reason, data)
+            refusal = Refused(self.url, operation, code, reason, data, status)
             if code in (_UNKNOWN_KEY, "InvalidSignatureException"):
                 refusal.args = (f"{refusal} (key: {self.credentials.origin})",)
             if code in _EXPIRED or code == _UNKNOWN_KEY:
                 self._replace_key(key, refusal, pauses)
                 continue
-            if code in permanent or not self._is_passing(operation, status, refusal):
+            if code in permanent or not self._is_retried(refusal.cause, awaits_table=awaits_table):
                 try:
                     raise refusal
                 finally:
@@ -380,7 +380,7 @@ class Endpoint:
                 except (OSError, UnicodeError) as error:
                     self._wait_for_answer(pauses, error)
                     continue
-                if status == 500 or not _passes(status):  # emulators fail at what they lack
+                if status == 500 or not status_passes(status):  # emulators fail at what they lack
                     break
                 pauses.wait(f"{self.url} refuses Hello: HTTP {status}")
         if status in _DENIALS:
@@ -404,7 +404,7 @@ class Endpoint:
             except (OSError, UnicodeError) as error:
                 self._wait_for_answer(pauses, error)
                 continue
-            if not _passes(status):
+            if not status_passes(status):
                 found = re.search(rb"<Account>([0-9]{12})</Account>", data)
                 return found[1].decode() if found else ""
             pauses.wait(f"{self.url} refuses GetCallerIdentity: HTTP {status}")
@@ -487,24 +487,11 @@ class Endpoint:
         finally:
             timer.cancel()
 
-    def _is_passing(self, operation: str, status: int, refusal: Refused) -> bool:
-        """Return whether a later attempt may succeed."""
-        if refusal.reason.startswith("Signature expired"):
+    def _is_retried(self, cause: Cause, *, awaits_table: bool) -> bool:
+        if cause is Cause.OLD_SIGNATURE:
             # The machine has slept between signing and sending. If its clock were wrong, no call would have worked.
             return self.credentials.has_worked
-        if (operation, refusal.code) == ("CreateTable", "LimitExceededException"):
-            return _TOO_MANY_AT_ONCE.search(refusal.reason) is not None
-        return refusal.code in _PASSING or _passes(status)
-
-
-def _is_failure(status: int) -> bool:
-    """Whether a server or a proxy has failed or timed out. The request may have been passed on all the same."""
-    return status >= 500 or status == 408
-
-
-def _passes(status: int) -> bool:
-    """Whether an HTTP status alone shows that a later attempt may succeed."""
-    return status == 429 or (_is_failure(status) and status != 501)
+        return cause in RETRIED or (awaits_table and cause is Cause.TABLE_BUSY)
 
 
 def error_of(data: bytes) -> tuple[str, str]:

@@ -107,7 +107,8 @@ def create_table(endpoint: Endpoint, request: Members, tags: dict[str, str]) -> 
 
 def time_to_live(endpoint: Endpoint, name: str) -> Members:
     """Return a table's time to live as UpdateTimeToLive takes it; empty if it is off."""
-    live = endpoint.call("DescribeTimeToLive", {"TableName": name}).get("TimeToLiveDescription", {})
+    answer = endpoint.call("DescribeTimeToLive", {"TableName": name}, awaits_table=True)
+    live = answer.get("TimeToLiveDescription", {})
     if live.get("TimeToLiveStatus") not in ("ENABLED", "ENABLING"):
         return {}
     return {"Enabled": True, "AttributeName": live["AttributeName"]}

@@ -37,11 +37,11 @@ def streams_url_of(url: str) -> str:
     return f"https://streams{'.' if is_usual else '-'}dynamodb{fips}.{region}.{found['domain']}"
 
 
-def is_at_aws(url: str, region: str) -> bool:
-    """Return whether a URL is that of AWS's DynamoDB or its streams in a region, also over a private link."""
+def is_at_aws(url: str, region: str, service: str) -> bool:
+    """Return whether a URL is that of a service of AWS in a region, also over a private link."""
     ends = [f".{region}.{link}{domain}" for domain in domains_of(region) for link in ("", "vpce.")]
     found = re.fullmatch(r"https://([\w.-]+)(?::443)?/?", url, re.ASCII)
-    return found is not None and "dynamodb" in found[1] and found[1].endswith(tuple(ends))
+    return found is not None and service in found[1] and found[1].endswith(tuple(ends))
 
 
 def proxy_for(url: str) -> str:

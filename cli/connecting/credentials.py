@@ -23,7 +23,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from cli.connecting.aws_hosts import aws_region_of
@@ -42,6 +42,9 @@ from runtime.objects.s3_service import (
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import BadKey, read_access_key
 
+if TYPE_CHECKING:
+    from cli.connecting.sdk_chain import SdkChain
+
 RENEWAL_S: Final = 5.0
 """The least time between two searches for a new key. All threads fail at once, and a search may run a program."""
 _OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
@@ -51,6 +54,7 @@ _OF_AWS: Final = ("sso_session", "sso_start_url", "credential_source")
 HOST_SETTINGS: Final = (
     *("use_fips_endpoint", "use_dualstack_endpoint", "services"),
     *("endpoint_url", "endpoint_url_dynamodb", "endpoint_url_dynamodb_streams"),
+    *("endpoint_url_kms", "endpoint_url_application_auto_scaling"),
 )
 """The settings of a profile that choose AWS's hosts. In capitals and after `AWS_`, they are the variables."""
 
@@ -140,20 +144,30 @@ class Profiles:
 
         Raises `StoreRefused` if there are such settings and botocore cannot read them.
         """
-        settings = self._settings(profile or self._usual)
-        if not any(
-            name in settings or f"AWS_{name.upper()}" in self._given for name in HOST_SETTINGS
-        ):
+        if (chain := self._chain_for_hosts(profile, region)) is None:
             return "", ""
-        from cli.connecting.sdk_chain import SdkChain
-
-        chain = SdkChain(
-            profile, (self._keys_file, self._config_file), region, self._given, is_aws=True
-        )
         own, by_rules = chain.urls("dynamodb")
         of_streams = chain.urls("dynamodbstreams")[0]
         # One URL for all services may be that of the tables, where AWS serves no streams.
         return own if aws_region_of(own) else by_rules, "" if of_streams == own else of_streams
+
+    def aws_service_url(self, profile: str | None, region: str, service: str) -> str:
+        """Return the same for another service, such as `kms`."""
+        chain = self._chain_for_hosts(profile, region)
+        own, by_rules = chain.urls(service) if chain else ("", "")
+        return own or by_rules
+
+    def _chain_for_hosts(self, profile: str | None, region: str) -> "SdkChain | None":
+        """Return None if no setting concerns hosts, so that botocore need not be loaded."""
+        settings = self._settings(profile or self._usual)
+        if not any(
+            name in settings or f"AWS_{name.upper()}" in self._given for name in HOST_SETTINGS
+        ):
+            return None
+        from cli.connecting.sdk_chain import SdkChain
+
+        files = self._keys_file, self._config_file
+        return SdkChain(profile, files, region, self._given, is_aws=True)
 
     def of_side(
         self,

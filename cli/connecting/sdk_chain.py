@@ -97,7 +97,7 @@ class SdkChain:
                 UseFIPS=bool(session.get_config_variable("use_fips_endpoint")),
                 UseDualStack=bool(session.get_config_variable("use_dualstack_endpoint")),
             )
-            return own if is_at_aws(own, region) else "", found.url
+            return own if is_at_aws(own, region, service.removesuffix("streams")) else "", found.url
 
     def load(self) -> Callable[[], S3Key]:
         """Walk the chain anew, and return a function for the current key. Both raise `StoreRefused`."""

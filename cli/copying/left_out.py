@@ -15,6 +15,7 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, creation, keys_of
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.passing_errors import Cause
 from cli.client.tables import await_table, described
 from cli.client.writing import Remedy
 from datamodel.errors import DynamoDBError, ValidationError
@@ -28,8 +29,6 @@ _UPDATES: Final = {
     "VectorIndexes": "VectorIndexUpdates",
 }
 """The kinds of indexes that can be added to a table, and the members of UpdateTable that do so."""
-_BUSY: Final = ("ResourceInUseException", "LimitExceededException")
-"""How an endpoint says that another change of the table must end first."""
 
 
 def indexes_of(table: Mapping[str, Any]) -> list[GlobalIndex]:
@@ -211,5 +210,6 @@ class HeldIndexes:
             self._target.call("UpdateTable", {"TableName": self._name} | members)
         except Refused as refusal:
             # An attempt whose answer was lost may have arrived.
-            if refusal.code not in _BUSY and _states(described(self._target, self._name)) == before:
+            is_busy = refusal.cause is Cause.TABLE_BUSY
+            if not is_busy and _states(described(self._target, self._name)) == before:
                 raise

@@ -13,6 +13,8 @@ from typing import Any, Final, NamedTuple
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, creation, index_names, stream_of
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.passing_errors import Cause
+from cli.client.policies import denies_by_account, lacks_denial
 from cli.client.tables import (
     UNKNOWN_OPERATION,
     await_table,
@@ -24,7 +26,6 @@ from cli.client.tables import (
     tag_list,
     tags_of,
 )
-from cli.copying.denials import denies_by_account, lacks_denial
 from cli.copying.settings import Setting
 from datamodel import copy_marks
 from datamodel.policies.moving import UnmovablePolicy, moved_document
@@ -40,6 +41,7 @@ EMULATOR_SETTLE_S: Final = 1.0
 """The same at an emulator, which may accept a setting and ignore it."""
 RECOVERY_DAYS: Final = 35
 """The period of recovery at an endpoint that names none."""
+PAUSE: Final = "after a change of time to live, the next one is refused for up to an hour"
 _LACKING: Final = (*UNKNOWN_OPERATION, "HTTP 500", "ResourceNotFoundException")
 """How emulators answer an operation that they lack. moto has the last for the policy of any stream."""
 _OWN_TAGS: Final = "quorate:"
@@ -53,15 +55,25 @@ class Gap(NamedTuple):
         what: Its name, for the user.
         obstacle: Why the target cannot get it from this command; empty if it can.
         close: Gives it to the target. Raises `Refused`.
+        is_paused: Whether the obstacle is only the pause between two changes of time to live.
     """
 
     setting: Setting
     what: str
     obstacle: str = ""
     close: Callable[[], object] = lambda: None
+    is_paused: bool = False
 
     def __str__(self) -> str:
         return f"{self.what} ({self.obstacle})"
+
+    def after(self, refusal: Refused | None) -> "Gap":
+        """Return it with the refusal of `close` as its obstacle, unless it has another."""
+        if refusal is None or self.obstacle:
+            return self
+        if refusal.cause is Cause.TIME_TO_LIVE_PAUSE:
+            return self._replace(obstacle=f"{PAUSE}: try again then", is_paused=True)
+        return self._replace(obstacle=str(refusal))
 
 
 class _Side:
@@ -144,7 +156,11 @@ class _Side:
 
 
 class Protections:
-    """The settings of one pair of tables, as they are at each call. Methods raise `CommandFailed` or `Stopped`."""
+    """The settings of one pair of tables, as they are at each call. Methods raise `CommandFailed` or `Stopped`.
+
+    Attributes:
+        awaited_expiry: The attribute of a time to live that the source is about to get, which counts as its own.
+    """
 
     def __init__(
         self,
@@ -169,6 +185,7 @@ class Protections:
         """
         self._source, self._target = _Side(source), _Side(target)
         self._old, self._new = names
+        self.awaited_expiry = ""
         self._left_out, self._kms_key, self._moves_items = left_out, kms_key, moves_items
         self._finders: dict[Setting, Callable[[Members, Members | None], Iterable[Gap]]] = {
             Setting.AUTHENTICATION: self._authentication,
@@ -222,7 +239,7 @@ class Protections:
                     await_table(self._target.endpoint, self._new)
                     gap.close()
                 except Refused as refusal:  # no failure if an attempt without an answer has arrived
-                    refusals[gap.what] = str(refusal)
+                    refusals[gap.what] = refusal
             unclosed = self._settled(setting, refusals)
             for gap in gaps:
                 if all(each.what != gap.what for each in unclosed):
@@ -238,24 +255,25 @@ class Protections:
                 f" {'; '.join(map(str, gaps))}. If it can do without, give {flags_for(gaps)}"
             )
 
-    def _settled(self, setting: Setting, refusals: dict[str, str]) -> list[Gap]:
+    def _settled(self, setting: Setting, refusals: dict[str, Refused]) -> list[Gap]:
         """Return the gaps of a setting that stay, each with its obstacle."""
         target = self._target.endpoint
         until = target.timing.monotonic_s()
         until += EMULATOR_SETTLE_S if self._target.is_emulator else SETTLE_S
         pauses = target.pauses()
         while True:
-            gaps = [
-                each._replace(obstacle=each.obstacle or refusals.get(each.what, ""))
-                for each in self.gaps([setting])
-            ]
+            gaps = [each.after(refusals.get(each.what)) for each in self.gaps([setting])]
             if all(each.obstacle for each in gaps) or target.timing.monotonic_s() >= until:
                 unseen = "the target accepts it, and does not show it"
                 return [each._replace(obstacle=each.obstacle or unseen) for each in gaps]
             pauses.wait(f"{self._new} at {target.url} does not show its new {setting}")
 
     def _change(self, operation: str, **members: Any) -> Callable[[], object]:
-        return partial(self._target.endpoint.call, operation, {"TableName": self._new, **members})
+        return self._sending(operation, {"TableName": self._new, **members})
+
+    def _sending(self, operation: str, request: Members) -> Callable[[], object]:
+        # The answer may be anything: dynalite's to TagResource is a string.
+        return partial(self._target.endpoint.call, operation, request, object, awaits_table=True)
 
     def _is_in_use(self, there: Members | None) -> bool:
         return bool(self._moves_items and there and has_items(self._target.endpoint, self._new))
@@ -321,9 +339,7 @@ class Protections:
             )
         elif lacking := {key: value for key, value in wanted.items() if key not in present}:
             request = {"ResourceArn": (there or {}).get("TableArn"), "Tags": tag_list(lacking)}
-            # dynalite answers with a string.
-            tag = partial(self._target.endpoint.call, "TagResource", request, object)
-            yield Gap(Setting.TAGS, "its tags", close=tag)
+            yield Gap(Setting.TAGS, "its tags", close=self._sending("TagResource", request))
 
     def _policies(self, table: Members, there: Members | None) -> Iterable[Gap]:
         if wanted := self._source.policy(table.get("TableArn", "")):
@@ -358,9 +374,7 @@ class Protections:
         present = self._target.policy(arns[1])
         if not (present or is_in_use):
             request = {"ResourceArn": arns[1], "Policy": wanted, "ExpectedRevisionId": "NO_POLICY"}
-            yield gap._replace(
-                close=partial(self._target.endpoint.call, "PutResourcePolicy", request)
-            )
+            yield gap._replace(close=self._sending("PutResourcePolicy", request))
         elif lacks_denial(wanted, present):
             yield gap._replace(obstacle="put its Deny statements into the target's policy")
 
@@ -386,10 +400,10 @@ class Protections:
             yield Gap(Setting.STREAM, f"the stream of {view}", obstacle, change)
 
     def _time_to_live(self, _table: Members, there: Members | None) -> Iterable[Gap]:
-        attribute = expiry_attribute(self._source.endpoint, self._old)
+        attribute = expiry_attribute(self._source.endpoint, self._old) or self.awaited_expiry
         present = expiry_attribute(self._target.endpoint, self._new) if there else ""
         if present not in ("", attribute):
-            reason = f"the target's time to live deletes by {present}: switch it off"
+            reason = f"the target's time to live deletes by {present}: switch it off, and mind that {PAUSE}"
             yield Gap(Setting.TIME_TO_LIVE, "the lifetime of its items", reason)
         elif present != attribute:
             wish = {"Enabled": True, "AttributeName": attribute}

@@ -22,16 +22,13 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.passing_errors import RETRIED, cause_of
 from cli.client.replicator_state import Key
 from cli.client.tables import ITEMS_STATE_TABLE, await_table, create_table, describe
 from cli.items.reading import Position
 
 VERSION: Final = 1
 CONDITION_FAILED: Final = "ConditionalCheckFailed"
-PASSING_REASONS: Final = frozenset(
-    ("None", "TransactionConflict", "ThrottlingError", "ProvisionedThroughputExceeded")
-)
-"""The reasons of a cancelled transaction that do not speak against another attempt."""
 _REFUSED_PER_ROW: Final = 25
 """So that long keys do not make a row larger than an item may be."""
 _KEYS: Final = {"table_name": "S", "row_name": "S"}
@@ -79,7 +76,9 @@ class Reason(msgspec.Struct, rename="pascal"):
     @property
     def is_passing(self) -> bool:
         """Whether the action may succeed in another attempt."""
-        return self.code is None or self.code in PASSING_REASONS
+        if self.code is None or self.code == "None":  # another action was the cause
+            return True
+        return cause_of("TransactWriteItems", self.code) in RETRIED
 
 
 class _Cancelled(msgspec.Struct, rename="pascal"):

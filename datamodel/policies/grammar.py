@@ -92,10 +92,8 @@ def account_of(principal: str) -> str | None:
     return None if match is None else match[1] or match[2]
 
 
-def read_document(text: str, kind: PolicyKind) -> tuple[str, list[WrittenStatement]]:
-    """Return a document's version and statements, or raise `MalformedPolicy`."""
-    if kind is PolicyKind.KEY:
-        kind = PolicyKind.RESOURCE  # they differ only in their evaluation
+def read_statements(text: str, kind: PolicyKind) -> tuple[str, list[WrittenStatement]]:
+    """Return a document's version and statements, having checked only its syntax. Raises `MalformedPolicy`."""
     document = _read_json(text, kind)
     is_resource_policy = kind is PolicyKind.RESOURCE  # DynamoDB has its own words for some faults
     _expect(isinstance(document, dict), _INVALID_JSON if is_resource_policy else _SYNTAX_ERRORS)
@@ -111,7 +109,15 @@ def read_document(text: str, kind: PolicyKind) -> tuple[str, list[WrittenStateme
         except MalformedPolicy as error:
             error.place = f"Statement[{number}].{error.place}".removesuffix(".")
             raise
-    if is_resource_policy:
+    return version, statements
+
+
+def read_document(text: str, kind: PolicyKind) -> tuple[str, list[WrittenStatement]]:
+    """Return a document's version and statements, or raise `MalformedPolicy`."""
+    if kind is PolicyKind.KEY:
+        kind = PolicyKind.RESOURCE  # they differ only in their evaluation
+    version, statements = read_statements(text, kind)
+    if kind is PolicyKind.RESOURCE:
         _check_resource_policy(statements)
     _expect(bool(statements))
     for statement in statements:

@@ -10,6 +10,7 @@ from cli.applying.rules import listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, throughput_parts
 from cli.client.definitions import Members, stream_of
+from cli.client.policies import is_same_policy, lacks_denial
 from cli.templates.tables import MANAGED_KEY, encryption
 
 _T = TypeVar("_T")
@@ -149,22 +150,18 @@ def add_policies(draft: Draft) -> None:
     """The resource policies of the stream and of the table."""
     for each in reversed(list(_resources(draft))):
         mention, request = Mention(Setting.POLICIES, each.kind), {"ResourceArn": each.arn}
-        if (new := _goal(draft, mention, each.wanted_policy, None, each.policy)) == each.policy:
+        new = _goal(draft, mention, each.wanted_policy, None, each.policy)
+        old_text, new_text = (json.dumps(it) if it else "" for it in (each.policy, new))
+        if is_same_policy(old_text, new_text):
             continue
         if new is None:
             text, loss = f"delete the {each.kind}'s policy", "what it denies and allows"
             draft.add(Step(text, "DeleteResourcePolicy", request, mention, loss))
         else:
             text = f"{'replace' if each.policy else 'put'} the {each.kind}'s policy"
-            is_weaker = any(it not in _denials(new) for it in _denials(each.policy or {}))
-            request["Policy"] = json.dumps(new)
+            is_weaker = lacks_denial(old_text, new_text)
+            request["Policy"] = new_text
             draft.add(Step(text, "PutResourcePolicy", request, mention, "a denial" * is_weaker))
-
-
-def _denials(policy: Members) -> list[Members]:
-    listed = policy.get("Statement", [])
-    statements = listed if isinstance(listed, list) else [listed]
-    return [each | {"Sid": ""} for each in statements if each.get("Effect") == "Deny"]
 
 
 def add_insights(draft: Draft) -> None:

@@ -9,6 +9,7 @@ The source is called the old side here, and the target the new side. The way bac
     quiet.py         decides whether the writers have stopped (pure)
     pairs.py         one table on both sides, with the replicators of both directions
     settings.py      checks permissions, and switches on the new stream
+    time_to_live.py  keeps trying a time to live that the new side refuses for now
     late_writes.py   looks for writes that reach the old side after the switch
     stray_writes.py  goes on with that while the old side is followed back
     clients.py       prompts, and the commands that stop and move the application

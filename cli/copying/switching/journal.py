@@ -20,7 +20,8 @@ class Step(StrEnum):
     BEGUN: the writers may have been stopped, and the replicators ended. The old side is still the written one.
     SWITCHED: the point of no return. The replicators have ended, and the clients may have been told to move.
     MOVED: the clients have been told, and the command that moves them has succeeded.
-    DONE: the new side's settings are set and the old side is watched, or what failed is reported.
+    DONE: the new side's settings are set or noted as awaited, and the old side is watched, or what failed
+        is reported.
     """
 
     BEGUN = "begun"
@@ -41,6 +42,8 @@ class Note(msgspec.Struct, frozen=True):
         tables: The names, at the new side, of all tables that switch together; sorted.
         has_way_back: Whether the old side is to be followed back into.
         run: A random text that tells the notes of two runs apart.
+        awaited_expiries: By table, the attribute of a time to live that the new side refuses for now. Only the
+            entry in a table's own row counts.
     """
 
     step: Step
@@ -48,6 +51,7 @@ class Note(msgspec.Struct, frozen=True):
     has_way_back: bool
     run: str
     version: int = VERSION
+    awaited_expiries: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
 
 class _Versioned(msgspec.Struct):
@@ -75,6 +79,12 @@ def decode(table: str, text: str) -> Note | None:
         return msgspec.json.decode(text, type=Note)
     except msgspec.MsgspecError as error:
         raise CommandFailed(f"the note about the switch of {table} is damaged: {error}") from None
+
+
+def awaited_expiry(table: str, text: str) -> str:
+    """Return the attribute of the time to live that a table still awaits by its row's note, or an empty text."""
+    note = None if text == HOLD else decode(table, text)
+    return note.awaited_expiries.get(table, "") if note and note.awaited_expiries else ""
 
 
 def reached(notes: Mapping[str, Note | None]) -> Note | None:

@@ -34,6 +34,7 @@ from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.replicator_state import StateTable
 from cli.client.staging import remove_mark
+from cli.client.tables import expiry_attribute
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
@@ -131,6 +132,13 @@ class Switch:
                 StateTable(self._old).swap_note(pair.old_name, HOLD, "")
         return findings
 
+    @property
+    def awaiting(self) -> list[Pair]:
+        """After `run`, the tables to which the new side refuses time to live for now."""
+        if Setting.TIME_TO_LIVE in self._options.replicator.leave_out:
+            return []
+        return [pair for pair in self._pairs if journal.awaited_expiry(pair.new_name, pair.noted)]
+
     def preview(self) -> None:
         """Do the checks and the first comparison, and change nothing. Raises `CommandFailed`."""
         if self._inspect() is not None:
@@ -142,6 +150,7 @@ class Switch:
         for step in (rehearsal.check, rehearsal.compare_first):
             for pair in self._pairs:
                 step(self._old, self._new, pair, self._options, self._sayer(pair))
+        self._say("A dry run cannot prove that the new side takes the settings that it will get.")
         self._say(
             f"Nothing was changed. Without --dry-run, the clients would move to {self._new.url}."
         )
@@ -375,10 +384,15 @@ class Switch:
         # Before DONE is noted, after which no run comes here again.
         for line in findings:
             self._say(line)
+        awaited = {}
         for pair, lacking in gaps:
-            pair.protections.refuse(lacking)
+            pair.protections.refuse([each for each in lacking if not each.is_paused])
+            if lacking:
+                awaited[pair.new_name] = expiry_attribute(self._old, pair.old_name)
             if self.has_way_back:
                 stray_writes.hand_over(self._old, pair)
+        if awaited:
+            self._note = replace(self._note, awaited_expiries=awaited)
         return findings
 
     def _write_notes(self, step: Step) -> None:

@@ -16,9 +16,9 @@ from cli.client.staging import is_masked
 from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
-from cli.copying.protections import GUARDS, Protections, flags_for
+from cli.copying.protections import GUARDS, PAUSE, Protections, flags_for
 from cli.copying.settings import Setting
-from cli.copying.switching import settings
+from cli.copying.switching import journal, settings
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import UNANSWERED, Pair
 from cli.items.jobs import JobTable
@@ -42,10 +42,20 @@ def check(
             f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
         )
     settings.check_usable(pair.new_table, new.url)
-    pair.expiries = expiry_attribute(old, pair.old_name), expiry_attribute(new, pair.new_name)
+    # A switch back may come while the earlier switch still waits to turn on time to live.
+    row = row_if_allowed(old, pair.old_table)
+    awaited = journal.awaited_expiry(pair.old_name, row.note if row else "")
+    pair.protections.awaited_expiry = awaited
+    pair.expiries = (
+        expiry_attribute(old, pair.old_name) or awaited,
+        expiry_attribute(new, pair.new_name),
+    )
     if pair.protections.check([Setting.TIME_TO_LIVE]):
-        for warning in settings.check_may_expire(new, pair.new_name, pair.expiries[0]):
-            say(warning)
+        settings.check_may_expire(new, pair.new_name, pair.expiries[0])
+        say(
+            f"will get time to live after the commit. No check can prove that it is taken at once: {PAUSE}."
+            " The switch then keeps trying, and nothing expires meanwhile"
+        )
     # The old table may have its stream only for the replicator's sake.
     streams = [Setting.STREAM] if pair.row.state.held_back.stream else []
     if gaps := pair.protections.check([*settings.BEFORE_PAUSE, *streams]):

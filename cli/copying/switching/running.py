@@ -5,6 +5,7 @@ import json
 import shlex
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Final, TextIO
@@ -18,10 +19,12 @@ from cli.client.endpoints import Endpoint
 from cli.client.tables import name_pairs
 from cli.copying.following import options as following
 from cli.copying.following.running import follow
+from cli.copying.protections import PAUSE
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch, Written
 from cli.copying.switching.stray_writes import StrayWrites
+from cli.copying.switching.time_to_live import keep_trying
 
 EXIT_NOT_SWITCHED: Final = 1
 EXIT_UNFINISHED: Final = 3
@@ -103,25 +106,55 @@ def _run(
             if flags.dry_run:
                 return _preview(procedure, complain), procedure.written
             code = switch(procedure, old, new, clients, complain)
-        if code or not procedure.has_way_back:
+        if code:
             return code, procedure.written
         back = [(there, here) for here, there in names]
-        if flags.no_follow:
-            say(f"{old.url} falls behind until you run: {_follow_command(flags, back)}")
-            return 0, Written.NEW
+        if flags.no_follow or not procedure.has_way_back:
+            if procedure.has_way_back:
+                say(f"{old.url} falls behind until you run: {_follow_command(flags, back)}")
+            with interruptible():
+                is_done = finish_time_to_live(procedure, new, say, complain)
+            return 0 if is_done else EXIT_UNFINISHED, Written.NEW
         say(f"Following back into {old.url}. The same command resumes that after a stop.")
-        code = follow(
-            new,
-            old,
-            back,
-            options.replicator,
-            out,
-            complain,
-            environment,
-            flags.metrics,
-            watch=None if flags.ignore_late_writes else StrayWrites,
-        )
+        with ThreadPoolExecutor(1) as pool:
+            finishing = pool.submit(finish_time_to_live, procedure, new, say, complain)
+            try:
+                code = follow(
+                    new,
+                    old,
+                    back,
+                    options.replicator,
+                    out,
+                    complain,
+                    environment,
+                    flags.metrics,
+                    watch=None if flags.ignore_late_writes else StrayWrites,
+                )
+            finally:
+                new.stop.set()
+        # After a switch back, which alone gives 0, the new side's time to live no longer matters.
+        finishing.result()
         return EXIT_UNFINISHED if code == 1 else code, Written.NEW
+
+
+def finish_time_to_live(
+    procedure: Switch, new: Endpoint, say: Callable[[str], None], complain: Callable[[str], None]
+) -> bool:
+    """Turn on each time to live that a switch has left waiting, and return whether none is left."""
+    if not (pairs := procedure.awaiting):
+        return True
+    try:
+        keep_trying(new, pairs, say)
+    except CommandFailed as error:
+        complain(f"time to live is still off, and the same command tries again: {error}")
+    except (KeyboardInterrupt, Stopped):
+        say(
+            f"Time to live is still off at {new.url}. If you stay there, run the same command again."
+        )
+    else:
+        say("DONE: time to live is on.")
+        return True
+    return False
 
 
 def _preview(procedure: Switch, complain: Callable[[str], None]) -> int:
@@ -144,7 +177,13 @@ def switch(
     with closing(procedure):
         try:
             if not procedure.run():
-                clients.say(f"DONE: write only at {new.url}.")
+                if names := ", ".join(pair.new_name for pair in procedure.awaiting):
+                    clients.say(f"SWITCHED: write only at {new.url}.")
+                    clients.say(
+                        f"Nothing expires yet in {names}: {PAUSE}. This command keeps trying."
+                    )
+                else:
+                    clients.say(f"DONE: write only at {new.url}.")
                 return 0
         except CommandFailed as error:
             complain(str(error))

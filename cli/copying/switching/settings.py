@@ -11,6 +11,7 @@ from typing import Any, Final
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of, stream_of
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.passing_errors import Cause
 from cli.client.tables import await_table
 from cli.copying.settings import Setting
 
@@ -21,7 +22,6 @@ BEFORE_PAUSE: Final = tuple(
 )
 """The settings that the new table has before the writers stop. `await_stream` switches its stream on, and its time
 to live would delete items that the replicator still writes."""
-_ALREADY_OFF: Final = "already disabled"
 
 
 def check_usable(table: Mapping[str, Any], url: str) -> None:
@@ -63,27 +63,15 @@ def _absent_key(table: Mapping[str, Any]) -> Members:
     return {name: {kind: values[kind]()} for name, kind in keys_of(table).items()}
 
 
-def check_may_expire(new: Endpoint, name: str, attribute: str) -> list[str]:
-    """Show that a table without time to live can get it. Returns warnings."""
+def check_may_expire(new: Endpoint, name: str, attribute: str) -> None:
+    """Show that the caller may change a table's time to live. No call shows whether a change would be taken now."""
     # Switching off what is off needs the same permission as switching it on, and changes nothing.
     off = {"Enabled": False, "AttributeName": attribute}
-    reason = _call_for_permission(
-        new, "UpdateTimeToLive", {"TableName": name, "TimeToLiveSpecification": off}
-    )
-    if reason and _ALREADY_OFF not in reason:
-        return [f"the new side may refuse time to live: {reason}"]
-    return []
-
-
-def _call_for_permission(endpoint: Endpoint, operation: str, request: Members) -> str:
-    """Send a request that changes nothing. Returns why it is invalid just now, if it is; raises other refusals."""
     try:
-        endpoint.call(operation, request)
+        new.call("UpdateTimeToLive", {"TableName": name, "TimeToLiveSpecification": off})
     except Refused as refusal:
-        if refusal.code not in ("ValidationException", "ResourceInUseException"):
+        if refusal.code != "ValidationException" and refusal.cause is Cause.LASTING:
             raise
-        return refusal.reason
-    return ""
 
 
 def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], None]) -> float:
@@ -92,7 +80,9 @@ def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], 
         say(f"switching on a stream of {view} at {endpoint.url}")
         wish = {"StreamEnabled": True, "StreamViewType": view}
         try:
-            endpoint.call("UpdateTable", {"TableName": name, "StreamSpecification": wish})
+            endpoint.call(
+                "UpdateTable", {"TableName": name, "StreamSpecification": wish}, awaits_table=True
+            )
         except Refused:
             if (
                 stream_of(await_table(endpoint, name)) != view

@@ -410,6 +410,34 @@ def test_the_sdk_chooses_the_hosts_of_aws(home, monkeypatch, variables, config, 
     assert [endpoint.url, endpoint.streams().url] == [f"https://{host}" for host in hosts]
 
 
+KMS_LINK = "vpce-1a2b.kms.us-east-2.vpce.amazonaws.com"
+
+
+@pytest.mark.parametrize(
+    ("variables", "config", "host"),
+    [
+        ({}, "", "kms.us-east-2.amazonaws.com"),
+        ({"AWS_USE_FIPS_ENDPOINT": "true"}, "", "kms-fips.us-east-2.amazonaws.com"),
+        ({}, "use_dualstack_endpoint = true", "kms.us-east-2.api.aws"),
+        ({"AWS_ENDPOINT_URL_KMS": f"https://{KMS_LINK}"}, "", KMS_LINK),
+        ({}, f"services = s\n[services s]\nkms =\n  endpoint_url = https://{KMS_LINK}", KMS_LINK),
+        ({"AWS_ENDPOINT_URL": "https://quorate.invalid"}, "", "kms.us-east-2.amazonaws.com"),
+        ({"AWS_ENDPOINT_URL": f"https://{FIPS}"}, "", "kms.us-east-2.amazonaws.com"),
+    ],
+)
+def test_the_sdk_chooses_the_host_of_kms_too(home, monkeypatch, variables, config, host):
+    (home / ".aws/config").write_text(f"[profile plain]\n{config}\n")
+    for name, text in variables.items():
+        monkeypatch.setenv(name, text)
+    assert opened("plain", "us-east-2").service("kms", "TrentService").url == f"https://{host}"
+
+
+def test_the_sdk_chooses_the_host_of_auto_scaling_too(home, monkeypatch):
+    url = "https://vpce-1a2b.application-autoscaling.us-east-2.vpce.amazonaws.com"
+    monkeypatch.setenv("AWS_ENDPOINT_URL_APPLICATION_AUTO_SCALING", url)
+    assert opened("plain", "us-east-2").service("application-autoscaling", "Any").url == url
+
+
 def test_the_authority_of_requests_counts_unless_aws_has_its_own(aws, home, monkeypatch):
     monkeypatch.setattr("socket.getaddrinfo", loopback_only)
     with behind_proxy(aws, home / "certs", [USUAL]) as (variables, _):

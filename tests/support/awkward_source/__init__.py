@@ -15,6 +15,7 @@ manual allows and that other readers have met. It also serves as a target.
 | `clock.py` | the time, which runs fast, stands still or jumps |
 | `service.py` | requests and answers, outages, throttling, refusals, expired keys |
 | `tables.py` | a table's description, settings and items, and the order of a scan |
+| `settings.py` | recovery, tags, policies and deletion protection, and when their changes are refused |
 | `item_operations.py` | the operations on items |
 | `streams.py` | shards, records and iterators |
 | `exports.py` | a table's full export in a folder |

@@ -34,6 +34,12 @@ class Quirks:
         shuffles: Whether attributes and the members of sets come in a random order.
         changing_s: For how long a table is CREATING, and a stream ENABLING or DISABLING.
         time_to_live_interval_s: The time that must pass between two changes of a table's time to live.
+        backups_s: For how long after it is ACTIVE a new table refuses UpdateContinuousBackups.
+        tags_lock_s: For how long a change of tags refuses the next one.
+        policy_pending_s: For how long a change of a policy does not show, and refuses the next one as in use.
+        cooldown_s: For how long a change of a policy or of deletion protection throttles the next one.
+
+    The last five are about the longest that were measured (DDB-TABLE-143, 103, 248 and 445, DDB-BACKUP-002).
     """
 
     shards: int = 4
@@ -57,7 +63,11 @@ class Quirks:
     stale_s: float = 1.0
     shuffles: bool = True
     changing_s: float = 0.3
-    time_to_live_interval_s: float = HOUR_S
+    time_to_live_interval_s: float = 1872.0
+    backups_s: float = 6.2
+    tags_lock_s: float = 3.4
+    policy_pending_s: float = 2.7
+    cooldown_s: float = 15.0
 
 
 FRIENDLY = Quirks(
@@ -76,5 +86,9 @@ FRIENDLY = Quirks(
     stale_s=0,
     shuffles=False,
     changing_s=0,
+    backups_s=0,
+    tags_lock_s=0,
+    policy_pending_s=0,
+    cooldown_s=0,
 )
 """Nothing is left to chance but the sizes of pages. A test of one habit starts from here."""

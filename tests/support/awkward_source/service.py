@@ -14,7 +14,7 @@ import msgspec
 from cli.client.endpoints import Endpoint
 from datamodel import errors
 from runtime.process.key_files import KeyPair
-from tests.support.awkward_source import item_operations
+from tests.support.awkward_source import item_operations, settings
 from tests.support.awkward_source.clock import Clock
 from tests.support.awkward_source.quirks import Quirks
 from tests.support.awkward_source.streams import Stream
@@ -83,13 +83,13 @@ class AwkwardSource:
                 **{name: partial(run, self) for name, run in item_operations.OPERATIONS.items()},
                 "ListTables": self._list_tables,
                 "CreateTable": self._create_table,
-                "DescribeTable": lambda it: {"Table": self._table(it["TableName"]).described()},
+                "DescribeTable": lambda it: {"Table": self.table(it["TableName"]).described()},
                 "UpdateTable": self._update_table,
                 "DeleteTable": lambda it: {"TableDescription": self.delete_table(it["TableName"])},
                 "DescribeTimeToLive": self._describe_time_to_live,
                 "UpdateTimeToLive": self._update_time_to_live,
                 "ListTagsOfResource": self._list_tags,
-                "TagResource": self._tag,
+                **{name: partial(run, self) for name, run in settings.OPERATIONS.items()},
             },
             STREAMS_API: {
                 "DescribeStream": self._describe_stream,
@@ -127,7 +127,7 @@ class AwkwardSource:
     def delete_table(self, name):
         """Delete a table, and return its last description. Its stream stays readable."""
         with self.lock:
-            table = self._table(name)
+            table = self.table(name)
             if table.stream and table.stream.status == "ENABLED":
                 table.disable_stream()
             return self.tables.pop(name).described() | {"TableStatus": "DELETING"}
@@ -182,7 +182,7 @@ class AwkwardSource:
                 return error.http_status, msgspec.json.encode(members | error.extra)
 
     def active_table(self, name):
-        table = self._table(name)
+        table = self.table(name)
         if table.status == "CREATING":
             raise errors.ResourceNotFoundError("Requested resource not found")
         return table
@@ -223,7 +223,7 @@ class AwkwardSource:
             raise errors.InternalServerError
         return run(call.request)
 
-    def _table(self, name):
+    def table(self, name):
         table = self.tables.get(name.rpartition("table/")[2])
         if table is None:
             raise errors.ResourceNotFoundError(
@@ -254,7 +254,7 @@ class AwkwardSource:
     def _update_table(self, request):
         served = {"TableName", "StreamSpecification", "DeletionProtectionEnabled"}
         assert set(request) <= served, "the awkward source lacks this"
-        table = self._table(request["TableName"])
+        table = self.table(request["TableName"])
         if table.status != "ACTIVE":
             raise errors.ResourceInUseError(
                 f"Attempt to change a resource which is still in use: Table: {table.name}"
@@ -264,11 +264,12 @@ class AwkwardSource:
                 table.enable_stream(wish["StreamViewType"], self.quirks.changing_s)
             else:
                 table.disable_stream(self.quirks.changing_s)
-        table.is_protected = request.get("DeletionProtectionEnabled", table.is_protected)
+        if "DeletionProtectionEnabled" in request:
+            settings.protect(self, table, request["DeletionProtectionEnabled"])
         return {"TableDescription": table.described()}
 
     def _describe_time_to_live(self, request):
-        name = self._table(request["TableName"]).time_to_live
+        name = self.table(request["TableName"]).time_to_live
         enabled = {"TimeToLiveStatus": "ENABLED", "AttributeName": name}
         return {"TimeToLiveDescription": enabled if name else {"TimeToLiveStatus": "DISABLED"}}
 
@@ -278,13 +279,8 @@ class AwkwardSource:
         return {"TimeToLiveSpecification": wish}
 
     def _list_tags(self, request):
-        tags = self._table(request["ResourceArn"]).tags
+        tags = self.table(request["ResourceArn"]).tags
         return {"Tags": [{"Key": key, "Value": value} for key, value in tags.items()]}
-
-    def _tag(self, request):
-        tags = {each["Key"]: each["Value"] for each in request["Tags"]}
-        self._table(request["ResourceArn"]).tags |= tags
-        return {}
 
     def _describe_stream(self, request):
         now = self.clock.now_s()

@@ -30,7 +30,7 @@ class Table:
         self.arn = f"arn:aws:dynamodb:{service.region}:{service.account}:table/{self.name}"
         self.id = str(uuid.UUID(int=service.random.getrandbits(128)))
         self.created_at = service.clock.now_s()
-        self._active_at = self.created_at + changing_s
+        self.active_at = self.created_at + changing_s
         self._types = {
             each["AttributeName"]: each["AttributeType"]
             for each in definition["AttributeDefinitions"]
@@ -40,6 +40,8 @@ class Table:
         self.tags = {each["Key"]: each["Value"] for each in definition.get("Tags", ())}
         self.is_protected = definition.get("DeletionProtectionEnabled", False)
         self.time_to_live = self._time_to_live_changed_at = self.stream = self.read_units = None
+        self.recovery_days, self.policy, self.earlier_policy = 0, "", ""
+        self.changed_at = {}  # by setting
         self.units_read, self.throttled_reads = [], 0
         self._units_paid_at = 0.0
         self._items = {}  # by place
@@ -116,7 +118,7 @@ class Table:
 
     @property
     def status(self):
-        if self._service.clock.now_s() < self._active_at:
+        if self._service.clock.now_s() < self.active_at:
             return "CREATING"
         return "UPDATING" if self.stream and self.stream.status.endswith("ING") else "ACTIVE"
 

@@ -1,5 +1,6 @@
 """The order of steps, and the record, without a cluster."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -14,6 +15,7 @@ from cli.seeding.reading import read_seed
 from cli.templates.errors import SeedError
 from cli.templates.inputs import Inputs
 from tests.local.applying.templates import PROVISIONED, expiry, index, scaling, tags, template
+from tests.support.awkward_source.settings import reformatted
 from tests.unit.cli.seeding.seeds import write
 
 STORED = {"quorate:applied": "1 DQLIVWY W7UKZXK delete iO2JMHLJ x", "quorate:stack": "shop"}
@@ -132,3 +134,22 @@ def test_a_service_names_its_stack_and_its_functions_are_left_out(tmp_path):
         write(tmp_path / "serverless.json", service | {"functions": {"api": {"handler": "a.b"}}})
     )
     assert (found.stacks, found.left_out) == ({"shop-dev"}, [("api", "functions of the service")])
+
+
+def test_a_policy_is_put_only_if_its_meaning_differs(wanted):
+    def steps(given, shown):
+        new = wanted(template(ResourcePolicy={"PolicyDocument": {"Statement": given}}))
+        present = json.loads(reformatted(json.dumps({"Statement": shown})))
+        plan = plan_table(new, Live(table=new.described, policy=present), Options())
+        return [(step.operation, step.loss) for step in plan.steps if not step.is_record]
+
+    deny = {
+        "Effect": "Deny",
+        "Principal": {"AWS": "111122223333"},
+        "Action": ["dynamodb:Scan"],
+        "Resource": "*",
+    }
+    wider = deny | {"Action": ["dynamodb:Scan", "dynamodb:Query"]}
+    assert steps(deny, deny) == []
+    assert steps(wider, deny) == steps(deny | {"Sid": "a"}, deny) == [("PutResourcePolicy", "")]
+    assert steps(deny, wider) == [("PutResourcePolicy", "a denial")]

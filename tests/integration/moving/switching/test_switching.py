@@ -192,7 +192,7 @@ def test_a_last_change_that_the_follower_has_got_wrong_is_found():
 
 def test_a_setting_that_is_refused_after_the_commit_is_reported():
     with Stage() as stage:
-        refusal = ValidationError("Time to live has been modified multiple times")
+        refusal = ValidationError("A cause that lasts")
         refusals = []
         stage.application.after = lambda event: (
             event == "move" and refusals.append(stage.new.refuse("UpdateTimeToLive", refusal))
