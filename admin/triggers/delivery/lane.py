@@ -89,8 +89,8 @@ class Progress:
         on_change: Called when changes have left a lane, or a window has closed.
         shard_id: The shard from which the changes in the lanes come.
         read: Every record up to this position is in a lane, or needs no more work.
-        further: The positions of changes that have arrived before earlier ones of their lane. Kinesis and Kafka can
-            accept any part of a request.
+        further: The positions of changes that have arrived before earlier ones of their lane. Kinesis can accept
+            any part of a request.
         is_full: The reader waits for room in the lanes, so no batch can grow.
         has_ended: The shard has been read to its end, so no batch can grow.
         window: The open tumbling window, if there is one.

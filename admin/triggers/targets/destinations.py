@@ -1,7 +1,8 @@
 """The targets of streaming destinations: a Kinesis stream, or a Kafka topic.
 
-Both may take some records of a request and refuse others, and Kinesis keeps no order within one. So a request has
-at most one change of an item, and the next waits until that has arrived.
+Kinesis may take some records of a request and refuse others, and keeps no order within one. So a request has at
+most one change of an item, and the next waits until that has arrived. A transaction of Kafka is whole and ordered,
+so it carries all changes of a batch.
 """
 
 from abc import abstractmethod
@@ -9,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from hashlib import md5
 from itertools import count
-from typing import Final
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -22,7 +23,7 @@ from admin.triggers.delivery.sources import stretch_of
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
-from admin.triggers.targets.kafka import TOO_LARGE, Fence, Producer
+from admin.triggers.targets.kafka import TOO_LARGE, Fence, Message, Producer
 from admin.triggers.targets.truncating import truncated
 from catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
 from catalog.tables.table_descriptions import TableDescription
@@ -48,7 +49,13 @@ _NO_TABLE: Final = "The table does not exist"
 
 
 class Destination(Target):
-    """The behaviour that Kinesis streams and Kafka topics share. Their batches are retried without a limit."""
+    """The behaviour that Kinesis streams and Kafka topics share. Their batches are retried without a limit.
+
+    Attributes:
+        keeps_order: Whether the changes of one `_put` arrive in their order, and none after one that has failed.
+    """
+
+    keeps_order: ClassVar[bool]
 
     def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
         if (table := context.view.tables_by_id.get(row.source_id)) is None:
@@ -123,24 +130,19 @@ class Destination(Target):
 
     async def send(self, batch: Batch) -> Outcome:
         """See `Target`."""
-        # Only the first change of each item is sent. The lane keeps the others for the next call.
-        firsts: dict[bytes, int] = {}
-        for place, change in enumerate(batch.changes):
-            firsts.setdefault(change.key, place)
-        places = list(firsts.values())
-        errors = dict(
-            zip(places, await self._put([batch.changes[each] for each in places]), strict=True)
-        )
-        for place in places:
-            if errors[place] == TOO_LARGE:
+        places = range(len(batch.changes)) if self.keeps_order else _firsts(batch.changes)
+        results = await self._put([batch.changes[each] for each in places])
+        errors = dict(zip(places, results, strict=not self.keeps_order))
+        for place, error in errors.items():
+            if error == TOO_LARGE:
                 errors[place] = await self._put_truncated(batch.changes[place])
-        # `errors` has "" for a change that has arrived, and nothing for one that was not sent.
+        # `errors` has "" for a change that has arrived, and nothing for one that the lane keeps for the next call.
         done = next(place for place in count() if errors.get(place) != "")
         error = errors.get(done, "")
         return Outcome(
             done,
             error and f"{self._address.arn}: {error}",
-            further=[place for place in places if place > done and not errors[place]],
+            further=[place for place in errors if place > done and not errors[place]],
             is_too_large=error == TOO_LARGE,
         )
 
@@ -183,7 +185,18 @@ class Destination(Target):
 
     @abstractmethod
     async def _put(self, changes: Sequence[Change]) -> list[str]:
-        """Send changes of different items. Returns each one's error, empty if it has arrived."""
+        """Send changes, and return each one's error, empty if it has arrived.
+
+        With `keeps_order`, the errors end at the first failure. Without it, the changes are of different items.
+        """
+
+
+def _firsts(changes: Sequence[Change]) -> list[int]:
+    """Return the place of each item's first change, in ascending order."""
+    places: dict[bytes, int] = {}
+    for place, change in enumerate(changes):
+        places.setdefault(change.key, place)
+    return list(places.values())
 
 
 class _PutResult(msgspec.Struct):
@@ -192,6 +205,8 @@ class _PutResult(msgspec.Struct):
 
 class KinesisStream(Destination):
     """A stream at any endpoint that speaks Kinesis."""
+
+    keeps_order = False
 
     def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
         super().__init__(context, row)
@@ -266,6 +281,8 @@ class KinesisStream(Destination):
 class KafkaTopic(Destination):
     """A topic, keyed by item."""
 
+    keeps_order = True
+
     def __init__(
         self, context: TriggerContext, row: DestinationRow, has_lease: Callable[[], bool]
     ) -> None:
@@ -301,15 +318,17 @@ class KafkaTopic(Destination):
         await self._producer.check_topic(self._address.name)
 
     async def _put(self, changes: Sequence[Change]) -> list[str]:
-        topic = self._address.name
-        results = await self._producer.send(topic, [(each.key, each.data) for each in changes])
-        errors = {each.key: error for each, error in zip(changes, results, strict=True)}
-        # With a tombstone, a compacted topic forgets the item. It must come after the change, whatever is retried.
-        removed = [c.key for c in changes if c.is_removal and not errors[c.key]]
-        if self._address.is_debezium and removed:
-            results = await self._producer.send(topic, [(key, None) for key in removed])
-            errors |= {key: error for key, error in zip(removed, results, strict=True) if error}
-        return [errors[each.key] for each in changes]
+        messages: list[Message] = []
+        places: list[int] = []  # of each message's change
+        for place, change in enumerate(changes):
+            # With a tombstone, a compacted topic forgets the item.
+            has_tombstone = change.is_removal and self._address.is_debezium
+            for value in (change.data, None) if has_tombstone else (change.data,):
+                messages.append((change.key, value))
+                places.append(place)
+        errors = await self._producer.send(self._address.name, messages)
+        # A change has the error of its last message, so a deletion whose tombstone has failed is sent again.
+        return list(dict(zip(places, errors, strict=False)).values())
 
     def close(self) -> None:
         """See `Target`."""

@@ -13,6 +13,7 @@ Invariants:
    fences its successor, but sends nothing, and the successor makes a new client.
 2. A message counts as arrived only once its transaction is committed.
 3. A client is dropped after any failure. The next one aborts its transaction, and fences its late messages.
+4. A call's messages are committed in their order, and none after one that has failed. So they may share a key.
 """
 
 import asyncio
@@ -21,7 +22,6 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -37,6 +37,8 @@ Message: TypeAlias = tuple[bytes, bytes | None]
 """A key and a value. A tombstone has no value."""
 
 TOO_LARGE: Final = "MSG_SIZE_TOO_LARGE"
+MESSAGE_BYTES_USUAL: Final = 1_000_000
+"""A topic with Kafka's default limit takes a message of this size, and librdkafka makes no larger batch of several."""
 METADATA_S: Final = 5.0
 """How long the brokers may take to describe a topic. The request blocks a thread, which cannot be cancelled."""
 COORDINATOR_S: Final = 10.0
@@ -201,45 +203,55 @@ class _Client:
             raise Outage("The admin's lease on its triggers has run out")
 
     async def send(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        """Send messages, in one transaction if there is a fence. The result is that of `Producer.send`."""
-        await self.take_over()
-        refused: dict[int, str] = {}  # by librdkafka itself, which leaves the transaction intact
-        answers: dict[int, str] = {}
+        """Send the first messages, as many as librdkafka takes, in one transaction if there is a fence.
 
-        def answered(number: int, error: Any, _message: object) -> None:
-            answers[number] = "" if error is None else self._explained(error)
+        Returns:
+            The error of each of those, which is the same for all; empty if they have arrived. If librdkafka takes
+            none, its error for the first one alone.
+        """
+        await self.take_over()
+        answers: list[str] = []
+
+        def answered(error: Any, _message: object) -> None:
+            answers.append("" if error is None else self._explained(error))
 
         def has_ended() -> bool:
             self._raw.poll(0)
-            return len(refused) + len(answers) == len(messages)
+            return len(answers) == taken
 
         try:
             if self._fence is not None:
                 self._raw.begin_transaction()
-            for number, (key, value) in enumerate(messages):
-                try:
-                    self._raw.produce(topic, value, key, on_delivery=partial(answered, number))
-                except BufferError:
-                    refused[number] = "_QUEUE_FULL"
-                except self._exception as error:
-                    if error.args[0].name() == "_FATAL":
-                        raise
-                    # `_STATE` means that an earlier message has failed the transaction.
-                    found = answers if error.args[0].name() == "_STATE" else refused
-                    found[number] = self._explained(error.args[0])
+            taken, refusal = self._enqueue(topic, messages, answered)
             await _until(has_ended)
         except self._exception as error:
-            raise TriggerError(f"Kafka topic {topic}: {error.args[0].str()}") from None
-        if not (failures := [each for each in answers.values() if each]):
+            raise self.error_for(f"Kafka topic {topic}", error.args[0]) from None
+        failures = [each for each in answers if each] if taken else [refusal]
+        if not failures:
             self._failure = None
-        if self._fence is not None:
-            # One failure takes the whole transaction with it.
-            cause = min(failures, key=lambda each: each in _CONSEQUENCES, default="")
-            answers = dict.fromkeys(answers, cause)
-            if not cause:
-                await self._coordinate("commit_transaction")
-        answers |= refused
-        return [answers[number] for number in range(len(messages))]
+        # One failure takes the whole transaction with it.
+        cause = min(failures, key=lambda each: each in _CONSEQUENCES, default="")
+        if self._fence is not None and (not cause or cause in _CONSEQUENCES):
+            # If the coordinator has refused the transaction, no message has the cause. librdkafka commits no
+            # transaction with a failed message, and raises the cause instead.
+            await self._coordinate("commit_transaction")
+        return [cause] * max(taken, 1)
+
+    def _enqueue(
+        self, topic: str, messages: Sequence[Message], on_delivery: Callable[[Any, object], None]
+    ) -> tuple[int, str]:
+        """Hand messages to librdkafka until it refuses one. Return how many it has taken, and why no more."""
+        for taken, (key, value) in enumerate(messages):
+            try:
+                self._raw.produce(topic, value, key, on_delivery=on_delivery)
+            except BufferError:
+                return taken, "_QUEUE_FULL"
+            except self._exception as error:
+                if error.args[0].name() == "_FATAL":
+                    self._raw.poll(0)  # this raises the cause
+                    raise
+                return taken, self._explained(error.args[0])
+        return len(messages), ""
 
     def close(self) -> None:
         """Drop what is not sent yet, and destroy the producer in a thread."""
@@ -249,11 +261,43 @@ class _Client:
 
 @dataclass(eq=False, slots=True)
 class _Call:
-    """Messages that wait for their turn, and then what has become of them."""
+    """Messages that wait for their turn.
+
+    Attributes:
+        arrived: How many of them, from the first, are committed.
+        failure: Why the next one is not. The rest is then left unsent.
+    """
 
     topic: str
     messages: Sequence[Message]
-    result: list[str] | TriggerError | None = None
+    arrived: int = 0
+    failure: str | TriggerError = ""
+
+    @property
+    def unsent(self) -> Sequence[Message]:
+        """The messages that are still to be tried."""
+        return () if self.failure else self.messages[self.arrived :]
+
+
+def _size(message: Message) -> int:
+    return len(message[0]) + len(message[1] or b"")
+
+
+def _next_part(
+    calls: Sequence[_Call], bytes_max: int, alone_bytes: int
+) -> list[tuple[_Call, Message]]:
+    """Return the messages for one transaction. One of `alone_bytes` or more has it to itself."""
+    part: list[tuple[_Call, Message]] = []
+    total = 0
+    for call in calls:
+        for message in call.unsent:
+            total += (size := _size(message))
+            if part and (total > bytes_max or size >= alone_bytes):
+                return part
+            part.append((call, message))
+            if size >= alone_bytes:
+                return part
+    return part
 
 
 class Producer:
@@ -269,6 +313,7 @@ class Producer:
         self._client: _Client | None = None
         self._waiting: list[_Call] = []
         self._turn = asyncio.Lock()
+        self._alone_bytes = MESSAGE_BYTES_USUAL
 
     async def open(self) -> _Client:
         """Return the present client, or a new one."""
@@ -301,56 +346,57 @@ class Producer:
             raise
 
     async def send(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        """Send messages with different keys. Returns each one's error, empty if the broker has it."""
+        """Send messages in order, until one fails.
+
+        Returns:
+            An empty text for each message that has arrived, and then the error of the one that has failed, if any.
+
+        Raises:
+            TriggerError: No message has arrived, and the brokers or the client are to blame.
+        """
         self._waiting.append(call := _Call(topic, messages))
         try:
             async with self._turn:
-                if call.result is None:
-                    await self._send_waiting(topic)
+                if call.unsent:
+                    await self._send_in_parts([c for c in self._waiting if c.topic == topic])
         finally:
             self._waiting.remove(call)
-        assert call.result is not None
-        if isinstance(call.result, TriggerError):
-            raise call.result
-        return call.result
+        if isinstance(call.failure, TriggerError) and not call.arrived:
+            raise call.failure
+        return [""] * call.arrived + ([str(call.failure)] if call.failure else [])
 
-    async def _send_waiting(self, topic: str) -> None:
-        """Give a result to every call that waits for a topic. If this is cancelled, the next call does it."""
-        calls = [each for each in self._waiting if each.topic == topic and each.result is None]
-        try:
-            errors = await self._send_in_parts(topic, [m for each in calls for m in each.messages])
-        except TriggerError as error:
-            for call in calls:
-                call.result = error
-        else:
-            for call in calls:
-                call.result, errors = errors[: len(call.messages)], errors[len(call.messages) :]
+    async def _send_in_parts(self, calls: Sequence[_Call]) -> None:
+        """Finish calls for one topic. If this is cancelled, the next call goes on with it.
 
-    async def _send_in_parts(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        """Send messages in parts of at most `BATCH_BYTES_MAX`, so that each can end within its timeout.
+        A part has at most `BATCH_BYTES_MAX`, so that it can end within its timeout. A broker applies its limit to a
+        whole batch, and refuses every message in it. So each refusal halves the bytes that a part may have, and
+        `TOO_LARGE` is the failure only of a message that was refused alone.
 
-        A broker applies its limit to a whole batch, and refuses every message in it. So each refusal halves the
-        bytes that a part may have, and `TOO_LARGE` is returned only for a message that was refused alone.
+        Consumers of uncommitted messages get those of an aborted transaction twice. So a message that is likely to
+        be refused goes alone from the start: one above the usual limit, or as large as the last that was refused.
         """
-        sizes = [len(key) + len(value or b"") for key, value in messages]
-        errors, waiting = [TOO_LARGE] * len(messages), list(range(len(messages)))
         bytes_max = BATCH_BYTES_MAX
-        while waiting:
-            length, size = 1, sizes[waiting[0]]
-            while length < len(waiting) and size + sizes[waiting[length]] <= bytes_max:
-                length, size = length + 1, size + sizes[waiting[length]]
-            part, waiting = waiting[:length], waiting[length:]
-            results = await self._attempt(topic, [messages[each] for each in part])
-            for place, error in zip(part, results, strict=True):
-                errors[place] = error
-            if length > 1 and TOO_LARGE in results:
+        while part := _next_part(calls, bytes_max, self._alone_bytes):
+            errors: Sequence[str | TriggerError]
+            try:
+                errors = await self._attempt(calls[0].topic, [message for _, message in part])
+            except TriggerError as error:
+                errors = [error]
+            part = part[: len(errors)]
+            size = sum(_size(message) for _, message in part)
+            if not errors[0]:
+                for call, _ in part:
+                    call.arrived += 1
+                if len(part) == 1 and size >= self._alone_bytes:  # the limit may have been raised
+                    self._alone_bytes = MESSAGE_BYTES_USUAL
+            elif errors[0] != TOO_LARGE:
+                for call in calls:  # each further part would wait for the same outage
+                    if call.unsent:
+                        call.failure = errors[0]
+            elif len(part) > 1:
                 bytes_max = size // 2
-                waiting = [each for each in part if errors[each] == TOO_LARGE] + waiting
-            if failures := [each for each in results if each not in ("", TOO_LARGE)]:
-                for place in waiting:  # each further part would wait for the same outage
-                    errors[place] = failures[0]
-                break
-        return errors
+            else:
+                part[0][0].failure, self._alone_bytes = TOO_LARGE, min(size, self._alone_bytes)
 
     async def _attempt(self, topic: str, messages: Sequence[Message]) -> list[str]:
         client = await self.open()

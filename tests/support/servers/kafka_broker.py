@@ -89,6 +89,8 @@ class Broker(ThreadingTCPServer):
         transactions: By transactional id.
         versions: The newest version of each request that it takes.
         coordinator_error: The error code for every request to find a coordinator or to initialise an id.
+        refusals: The error code for every request of a kind, of the four that a transaction needs.
+        commits: How many transactions were committed.
         on_request: Called with each request's kind and its client's id. It may block, or return True to lose it.
         batch_bytes_max: The topic's `max.message.bytes`.
         unknown_for: So many requests for a topic's metadata find none.
@@ -108,7 +110,7 @@ class Broker(ThreadingTCPServer):
         self.holds_next, self.fails_next, self.tls = False, 0, None
         self.committed, self.transactions, self.versions = [], {}, dict(VERSIONS)
         self.coordinator_error, self.on_request = 0, lambda _api, _client: False
-        self.fenced = 0
+        self.fenced, self.commits, self.refusals = 0, 0, {}
         self._producers, self._ids, self._lock = {}, count(1), threading.Lock()
 
     def finish_request(self, request, client_address):
@@ -144,8 +146,8 @@ class Broker(ThreadingTCPServer):
         name, (timeout_ms,) = request.sized().decode(), request.fields("i")
         if not name:
             return 0, next(self._ids), 0
-        if self.coordinator_error:
-            return self.coordinator_error, -1, -1
+        if error := self.coordinator_error or self.refusals.get(INIT_PRODUCER_ID):
+            return error, -1, -1
         known = self.transactions.setdefault(name, _Transactions(next(self._ids)))
         known.epoch, known.timeout_ms = known.epoch + 1, timeout_ms
         if known.open is not None:
@@ -156,6 +158,7 @@ class Broker(ThreadingTCPServer):
         known, (_, epoch) = self.transactions[request.sized().decode()], request.fields("qh")
         error = OLD_EPOCH if epoch != known.epoch else 0
         self.fenced += bool(error)
+        error = error or self.refusals.get(api, 0)
         if api == ADD_PARTITIONS:
             if not error and known.open is None:
                 known.open = []
@@ -166,7 +169,9 @@ class Broker(ThreadingTCPServer):
                 + struct.pack(">iih", 1, 0, error)
             )
         if not error and known.open is not None:
-            self.committed += known.open if request.fields("?")[0] else []
+            if request.fields("?")[0]:
+                self.commits += 1
+                self.committed += known.open
             known.open = None
         return struct.pack(">ih", 0, error)
 
@@ -217,7 +222,8 @@ class Broker(ThreadingTCPServer):
             self.holds_next = False
             self.held.append(batch)
             return None
-        error, self.fails_next = self.fails_next or self.append(batch), 0
+        error, self.fails_next = self.fails_next or self.refusals.get(PRODUCE), 0
+        error = error or self.append(batch)
         return struct.pack(">i", 1) + _string(topic) + struct.pack(">iihqqi", 1, 0, error, 0, -1, 0)
 
 
