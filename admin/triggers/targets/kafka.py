@@ -19,6 +19,7 @@ Invariants:
 import asyncio
 import importlib
 import logging
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -38,7 +39,7 @@ Message: TypeAlias = tuple[bytes, bytes | None]
 
 TOO_LARGE: Final = "MSG_SIZE_TOO_LARGE"
 MESSAGE_BYTES_USUAL: Final = 1_000_000
-"""A topic with Kafka's default limit takes a message of this size, and librdkafka makes no larger batch of several."""
+"""A topic with Kafka's default limit takes a message of this size. It is also librdkafka's `batch.size`."""
 METADATA_S: Final = 5.0
 """How long the brokers may take to describe a topic. The request blocks a thread, which cannot be cancelled."""
 COORDINATOR_S: Final = 10.0
@@ -77,6 +78,18 @@ _NO_KERBEROS: Final = (
     "Kerberos (GSSAPI), which is the default, is not in this build of confluent-kafka"
 )
 _FENCED: Final = ("_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH")
+_NEEDS: Final = "the admins' user needs the permissions Write and Describe on"
+_CAUSES: Final = {
+    "TOPIC_AUTHORIZATION_FAILED": f"{_NEEDS} the topic",
+    "TRANSACTIONAL_ID_AUTHORIZATION_FAILED": f"{_NEEDS} the transactional ids that begin with quorate:",
+} | dict.fromkeys(
+    _FENCED, "another producer has taken the transactional id, or a transaction timed out"
+)
+"""Said in place of librdkafka's own text, whichever request was refused."""
+_TRACING: Final = {"debug": "eos,msg,topic", "log_level": "7"}
+_TRACED_ERROR: Final = re.compile(
+    r"(?<=Broker: ).+?(?= \(|[,:]|$)|(?<=EndTxn returned )(?!NO_ERROR)[A-Z]\w+"
+)
 _CONSEQUENCES: Final = ("_STATE", "_PURGE_QUEUE", "_PURGE_INFLIGHT", "OUT_OF_ORDER_SEQUENCE_NUMBER")
 """What the other messages of a transaction get once one has failed."""
 _NO_COORDINATOR: Final = (
@@ -102,14 +115,39 @@ def _timeouts(properties: Mapping[str, str], fence: Fence | None) -> dict[str, s
     return timeouts
 
 
+class _Trace:
+    """Takes the place of librdkafka's logger, and keeps the last error that a broker has answered with.
+
+    librdkafka retries some errors, such as too few replicas, until the time is up. It then reports only the
+    timeout, and the error is nowhere but in its debug log.
+    """
+
+    def __init__(self, *, is_logged: bool) -> None:
+        self.error = ""
+        self._is_logged = is_logged
+
+    def log(self, level: int, template: str, *arguments: object) -> None:
+        """See `logging.Logger`."""
+        if found := _TRACED_ERROR.search(template % arguments):
+            self.error = found[0]
+        if self._is_logged or level >= logging.CRITICAL:
+            log.log(level, template, *arguments)
+
+
 class _Client:
     """One producer of librdkafka, from its creation to its first failure.
 
     Only `_raw` refers to that producer for long. Destroying it waits for its threads, which may hang in a name
     server, so the last reference must not be dropped on the event loop.
+
+    Attributes:
+        is_traced: Whether librdkafka writes its debug log for `_Trace`.
+        has_timed_out: Whether an operation has timed out although no connection has failed.
     """
 
-    def __init__(self, properties: Mapping[str, str], fence: Fence | None) -> None:
+    def __init__(
+        self, properties: Mapping[str, str], fence: Fence | None, *, is_traced: bool
+    ) -> None:
         try:
             library = importlib.import_module("confluent_kafka")
         except ImportError:
@@ -117,7 +155,10 @@ class _Client:
                 "The admins need Kafka's client: pip install 'quorate[kafka]'"
             ) from None
         self._fence, self._exception = fence, library.KafkaException
-        self._is_initialised = False
+        self._is_initialised = self.has_timed_out = False
+        self.is_traced = is_traced
+        self._trace = _Trace(is_logged=not is_traced or bool(_TRACING.keys() & properties.keys()))
+        defaults = _DEFAULTS | _timeouts(properties, fence) | (_TRACING if is_traced else {})
         self._failure: Any = None  # why a connection has failed since a broker last answered
         # Idempotence implies that all replicas acknowledge, and keeps the order when librdkafka retries.
         fixed = {"enable.idempotence": "true", "error_cb": self._note_failure}
@@ -125,7 +166,7 @@ class _Client:
             fixed["transactional.id"] = fence.transactional_id
         try:
             self._raw: Any = library.Producer(
-                {**_DEFAULTS, **_timeouts(properties, fence), **properties, **fixed}, logger=log
+                {**defaults, **properties, **fixed}, logger=self._trace
             )
         except self._exception as error:
             reason = error.args[0].str()
@@ -145,18 +186,24 @@ class _Client:
         self._failure = error
 
     def _explained(self, error: Any) -> str:
-        """Return the name of an operation's error, and its cause if that is a failed connection."""
+        """Return the name of an operation's error, and its cause if that says more."""
         name: str = error.name()
-        if name in _UNREACHED and self._failure is not None:
+        if name in _SIZE_ERRORS:
+            return TOO_LARGE
+        if name not in _UNREACHED:
+            return f"{name}: {_CAUSES[name]}" if name in _CAUSES else name
+        if self._failure is not None:
             return f"{name}: {self._failure.str()}"
-        return TOO_LARGE if name in _SIZE_ERRORS else name
+        self.has_timed_out = True
+        return f"{name}: a broker has answered: {self._trace.error}" if self._trace.error else name
 
     def error_for(self, subject: str, error: Any) -> TriggerError:
         """Return what to raise for an error of librdkafka: an `Outage`, unless a broker has refused something."""
-        if error.name() not in _UNREACHED:
-            return TriggerError(f"{subject}: {error.str()}")
+        if (name := error.name()) not in _UNREACHED:
+            kind = Outage if name in _FENCED else TriggerError
+            return kind(f"{subject}: {name}: {_CAUSES.get(name) or error.str()}")
         with suppress(self._exception):
-            self._raw.poll(0)  # this calls `_note_failure`
+            self._raw.poll(0)  # this calls `_note_failure` and `_Trace.log`
         is_refused = self._failure is not None and self._failure.name() in _NOT_ADMITTED
         return (TriggerError if is_refused else Outage)(f"{subject}: {self._explained(error)}")
 
@@ -176,19 +223,13 @@ class _Client:
             lambda: self._raw.list_topics(topic, METADATA_S).topics[topic].error,
         )
 
-    async def _coordinate(self, method: str) -> None:
+    async def _coordinate(self, subject: str, method: str) -> None:
         """Call one of librdkafka's methods that wait for the coordinator of transactions."""
-        assert self._fence is not None
-        subject = f"Kafka's transactional id {self._fence.transactional_id}"
         error = await self._ask(subject, lambda: getattr(self._raw, method)(COORDINATOR_S))
         if error is None:
             return
-        if error.name() == "TRANSACTIONAL_ID_AUTHORIZATION_FAILED":
-            raise TriggerError(f"{subject}: the admins' user needs the permission to write to it")
-        if error.name() in _FENCED:
-            raise Outage(f"{subject}: another producer has taken it, or a transaction timed out")
         raised = self.error_for(subject, error)
-        if isinstance(raised, Outage) and self._failure is None and not self._is_initialised:
+        if error.name() in _UNREACHED and self._failure is None and not self._is_initialised:
             raise Outage(f"{subject}: the brokers do not answer, or {_NO_COORDINATOR}")
         raise raised
 
@@ -197,7 +238,8 @@ class _Client:
         if self._fence is None:
             return
         if not self._is_initialised and self._fence.has_lease():
-            await self._coordinate("init_transactions")
+            subject = f"Kafka's transactional id {self._fence.transactional_id}"
+            await self._coordinate(subject, "init_transactions")
             self._is_initialised = True
         if not (self._is_initialised and self._fence.has_lease()):
             raise Outage("The admin's lease on its triggers has run out")
@@ -210,6 +252,7 @@ class _Client:
             none, its error for the first one alone.
         """
         await self.take_over()
+        subject = f"Kafka topic {topic}"
         answers: list[str] = []
 
         def answered(error: Any, _message: object) -> None:
@@ -225,7 +268,7 @@ class _Client:
             taken, refusal = self._enqueue(topic, messages, answered)
             await _until(has_ended)
         except self._exception as error:
-            raise self.error_for(f"Kafka topic {topic}", error.args[0]) from None
+            raise self.error_for(subject, error.args[0]) from None
         failures = [each for each in answers if each] if taken else [refusal]
         if not failures:
             self._failure = None
@@ -234,7 +277,7 @@ class _Client:
         if self._fence is not None and (not cause or cause in _CONSEQUENCES):
             # If the coordinator has refused the transaction, no message has the cause. librdkafka commits no
             # transaction with a failed message, and raises the cause instead.
-            await self._coordinate("commit_transaction")
+            await self._coordinate(subject, "commit_transaction")
         return [cause] * max(taken, 1)
 
     def _enqueue(
@@ -314,6 +357,7 @@ class Producer:
         self._waiting: list[_Call] = []
         self._turn = asyncio.Lock()
         self._alone_bytes = MESSAGE_BYTES_USUAL
+        self._wants_trace = False  # only after a timeout, because the debug log costs CPU
 
     async def open(self) -> _Client:
         """Return the present client, or a new one."""
@@ -322,7 +366,9 @@ class Producer:
                 properties = await MOUNTED_FILES.run(read_config, self._file)
             except TimeoutError as error:
                 raise Outage(f"--kafka-config: {error}") from None
-            self._client = self._client or _Client(properties, self._fence)
+            self._client = self._client or _Client(
+                properties, self._fence, is_traced=self._wants_trace
+            )
         return self._client
 
     async def check_topic(self, topic: str) -> None:
@@ -405,13 +451,14 @@ class Producer:
         except BaseException:
             self.close()
             raise
-        if any(errors):
+        if any(errors) or client.is_traced:
             self.close()
         return errors
 
     def close(self) -> None:
         """Drop the client, with what it has not sent yet."""
         if self._client is not None:
+            self._wants_trace = self._client.has_timed_out
             self._client.close()
             self._client = None
 

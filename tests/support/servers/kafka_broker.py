@@ -39,7 +39,7 @@ VERSIONS = {
     SASL_AUTHENTICATE: 0,
 }
 UNKNOWN_TOPIC, TOO_LARGE, OUT_OF_ORDER, OLD_EPOCH, WRONG_PASSWORD = 3, 10, 45, 47, 58
-NO_COORDINATOR, ID_FORBIDDEN = 15, 53
+NO_COORDINATOR, ID_FORBIDDEN, UNKNOWN = 15, 53, -1
 
 
 def _string(text):
@@ -91,6 +91,7 @@ class Broker(ThreadingTCPServer):
         coordinator_error: The error code for every request to find a coordinator or to initialise an id.
         refusals: The error code for every request of a kind, of the four that a transaction needs.
         commits: How many transactions were committed.
+        hides_next_commit: Whether the next commit takes effect, but is answered with an error.
         on_request: Called with each request's kind and its client's id. It may block, or return True to lose it.
         batch_bytes_max: The topic's `max.message.bytes`.
         unknown_for: So many requests for a topic's metadata find none.
@@ -110,7 +111,7 @@ class Broker(ThreadingTCPServer):
         self.holds_next, self.fails_next, self.tls = False, 0, None
         self.committed, self.transactions, self.versions = [], {}, dict(VERSIONS)
         self.coordinator_error, self.on_request = 0, lambda _api, _client: False
-        self.fenced, self.commits, self.refusals = 0, 0, {}
+        self.fenced, self.commits, self.refusals, self.hides_next_commit = 0, 0, {}, False
         self._producers, self._ids, self._lock = {}, count(1), threading.Lock()
 
     def finish_request(self, request, client_address):
@@ -172,6 +173,7 @@ class Broker(ThreadingTCPServer):
             if request.fields("?")[0]:
                 self.commits += 1
                 self.committed += known.open
+                error, self.hides_next_commit = UNKNOWN if self.hides_next_commit else 0, False
             known.open = None
         return struct.pack(">ih", 0, error)
 
