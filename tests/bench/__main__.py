@@ -24,6 +24,7 @@ _SUMMARIES = {
     "encryption": "what encryption at rest adds to a request",
     "consumers": "the cost and the delay of global indexes and streams",
     "triggers": "the delay, the rate and the cost of triggers",
+    "hot_item": "the rate of one item's changes to Kafka, Kinesis and a function, beside different items",
     "vectors": "recall and CPU of vector search",
     "vectors.cluster": "a large vector index in a cluster, and searches in a rolling restart",
     "regions": "the cost and the delay of replicas in other regions",
@@ -103,6 +104,7 @@ SUITES = {
             normal="--seconds 2",
         ),
         Part("triggers", "TRIGGERS_ARGS", small="--items 2000 --rounds 3"),
+        Part("hot_item", "HOT_ITEM_ARGS", small="--changes 100 --rounds 1"),
         Part(
             "vectors",
             "VECTORS_ARGS",
