@@ -18,7 +18,7 @@ them. py-partiql-parser yields no tree, and accepts what the service refuses. Th
 whole query engines in other languages, and parsers of SQL lack PartiQL's literals.
 """
 
-from datamodel.partiql.key_conditions import OTHER_KEY_TYPE
+from datamodel.partiql.key_conditions import OTHER_KEY_TYPE, PATH_INTO_KEY
 from datamodel.partiql.key_plan import (
     NO_FULL_KEY,
     KeyPlan,
@@ -46,6 +46,7 @@ from datamodel.partiql.values import prepare_parameters
 __all__ = [
     "NO_FULL_KEY",
     "OTHER_KEY_TYPE",
+    "PATH_INTO_KEY",
     "Column",
     "Delete",
     "Exists",

@@ -4,10 +4,11 @@ The service spreads a clause into disjuncts. If each of them could be a Query, i
 to the statement. Otherwise it scans, and only the disjuncts before the first that needs a scan have their key
 values checked. `key_plan` reads by key in more cases than that, so which keys are read is decided there.
 
-Source: answers of the service, published by the authors of dynoxide and of ExtendDB (October and November 2026).
+Source: answers of the service, published by the authors of dynoxide and of ExtendDB (October to December 2026).
 """
 
 from collections.abc import Iterator, Sequence
+from enum import Enum, auto
 from itertools import chain, islice
 from typing import Final
 
@@ -32,13 +33,32 @@ from datamodel.items.key_encoding import KeySchema, check_partition_value, check
 
 READS_MAX: Final = 50
 """Maximum reads of a SELECT by key: values of the partition key times conditions on the sort key."""
+_DISJUNCTS_MAX: Final = 256
+"""Maximum disjuncts that are examined. Their number doubles with every OR under an AND."""
 
+PATH_INTO_KEY: Final = (
+    "Key attributes must be scalars; list random access '[]' and map lookup '.' "
+    "are not allowed: Key "
+)
 TOO_MANY_READS: Final = "Too many decomposed read operations for a given query."
 OTHER_KEY_TYPE: Final = (
     "Key attribute's data type should match its data type in table's schema: Key "
 )
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _SORT_OPERATORS: Final = frozenset((*_MIRRORED, "BETWEEN", "IN", "begins_with"))
+
+
+class _Role(Enum):
+    """The part that a single test plays in the service's plan, unless it is a `Leaf`."""
+
+    FILTER = auto()
+    """It names no key attribute."""
+    TRAILING_KEY = auto()
+    """A filter that has a key attribute behind another attribute, as `a = sk` does. It spreads no OR."""
+    KEY_FILTER = auto()
+    """A filter that has the form of a key condition, but no value, as `sk = a` does."""
+    SCAN = auto()
+    """Any other test of a key attribute."""
 
 
 class Leaf(msgspec.Struct, frozen=True):
@@ -76,37 +96,74 @@ class KeyedRead(msgspec.Struct, frozen=True):
 
 def leaf_of(tree: ConditionTree, schema: KeySchema) -> Leaf | None:
     """The condition as one that a range of keys can express; None if it is none."""
-    operands: tuple[Operand, ...]
+    operator, operands = _parts(tree)
+    name = _key_of_range(operator, operands, schema)
+    values = tuple([each.value for each in operands if isinstance(each, Literal)])
+    if name is None or len(values) != len(operands) - 1:
+        return None
+    return Leaf(name, operator, values)
+
+
+def _parts(tree: ConditionTree) -> tuple[str, tuple[Operand, ...]]:
+    """The operator and operands of a single test, with a compared value on the right. Other trees have none."""
     match tree:
+        case Comparison(left=Literal()):
+            return _MIRRORED.get(tree.operator, tree.operator), (tree.right, tree.left)
         case Comparison():
-            operator, operands = str(tree.operator), (tree.left, tree.right)
-            if isinstance(operands[1], Path):
-                if operator not in _MIRRORED:
-                    return None
-                operator, operands = _MIRRORED[operator], operands[::-1]
+            return tree.operator, (tree.left, tree.right)
         case Between():
-            operator, operands = "BETWEEN", (tree.operand, tree.low, tree.high)
+            return "BETWEEN", (tree.operand, tree.low, tree.high)
         case In():
-            operator, operands = "IN", (tree.operand, *tree.candidates)
+            return "IN", (tree.operand, *tree.candidates)
         case Function():
-            operator, operands = tree.name, tree.arguments
+            return tree.name, tree.arguments
         case _:
-            return None
-    first = operands[0]
-    if not isinstance(first, Path) or len(first.elements) > 1:
+            return "", ()
+
+
+def _key_of_range(operator: str, operands: Sequence[Operand], schema: KeySchema) -> str | None:
+    """The key attribute that a test begins with, if a Query takes this operator for it."""
+    if not operands or not isinstance(operands[0], Path) or len(operands[0].elements) > 1:
         return None
-    name = str(first.elements[0])
+    name = str(operands[0].elements[0])
     if name == schema.partition_name:
-        if operator not in ("=", "IN"):
-            return None
-    elif name != schema.sort_name or operator not in _SORT_OPERATORS:
-        return None
-    values = []
-    for operand in operands[1:]:
-        if not isinstance(operand, Literal):
-            return None
-        values.append(operand.value)
-    return Leaf(name, operator, tuple(values))
+        return name if operator in ("=", "IN") else None
+    return name if name == schema.sort_name and operator in _SORT_OPERATORS else None
+
+
+def _role(test: ConditionTree, schema: KeySchema) -> _Role:
+    """Classify a single test. A `Leaf` counts as `SCAN`, which it is under a NOT."""
+    if not _names_key(test, schema):
+        return _Role.FILTER
+    operator, (first, *others) = _parts(test)
+    is_computed = any(isinstance(each, Function) for each in (first, *others))
+    has_bare_key = any(
+        isinstance(each, Path) and each.elements[0] in schema.names for each in (first, *others)
+    )
+    if is_computed:
+        return _Role.KEY_FILTER if has_bare_key else _Role.SCAN
+    if isinstance(first, Path) and not _names_key(first, schema):
+        return _Role.TRAILING_KEY
+    is_range = operator != "IN" and _key_of_range(operator, (first,), schema) is not None
+    has_path = any(isinstance(each, Path) for each in others)
+    return _Role.KEY_FILTER if is_range and has_path else _Role.SCAN
+
+
+def check_paths(tree: ConditionTree, schema: KeySchema) -> None:
+    """Refuse a path into a key attribute that is tested against values outside of every NOT.
+
+    Other paths into keys are refused later, with the text of other operations.
+
+    Raises:
+        ValidationError: There is one.
+    """
+    for test in _tests(tree):
+        match _parts(test)[1]:
+            case (Path(elements=(str(name), _, *_)), *others) if name in schema.names:
+                if others and all(isinstance(each, Literal) for each in others):
+                    raise ValidationError(PATH_INTO_KEY + name)
+            case _:
+                pass
 
 
 def key_type(leaf: Leaf, schema: KeySchema) -> str | None:
@@ -115,10 +172,10 @@ def key_type(leaf: Leaf, schema: KeySchema) -> str | None:
 
 
 def keyed_reads(where: ConditionTree, schema: KeySchema) -> tuple[KeyedRead, ...]:
-    """The Queries that the service makes of a clause; none if it scans.
+    """The Queries that the service makes of a clause; none if it scans. They are all only up to `READS_MAX`.
 
     Raises:
-        ValidationError: A value does not fit its key attribute, or there are too many reads.
+        ValidationError: A value does not fit its key attribute.
     """
     reads = []
     for terms in _disjuncts(where, schema):
@@ -129,8 +186,6 @@ def keyed_reads(where: ConditionTree, schema: KeySchema) -> tuple[KeyedRead, ...
             _check_values(read.sort, schema)
         _check_values(read.partition, schema)
         reads.append(read)
-    if len(reads) > READS_MAX:
-        raise ValidationError(TOO_MANY_READS)
     return tuple(reads)
 
 
@@ -150,8 +205,10 @@ def has_common_partitions(
     return all(read.partition == reads[0].partition for read in reads)
 
 
-def check_as_queries(reads: Sequence[KeyedRead], schema: KeySchema) -> None:
+def check_as_queries(reads: Sequence[KeyedRead], key_names: Sequence[str]) -> None:
     """Refuse a SELECT of which Query would refuse every read: for a key's size, or for a key in its filter.
+
+    Of several `key_names` in a filter, the first is named.
 
     Raises:
         ValidationError: With the fault of the first read.
@@ -159,7 +216,7 @@ def check_as_queries(reads: Sequence[KeyedRead], schema: KeySchema) -> None:
     faults = []
     for read in reads:
         try:
-            _check_as_query(read, schema)
+            _check_as_query(read, key_names)
         except ValidationError as error:
             faults.append(error)
         else:
@@ -168,7 +225,7 @@ def check_as_queries(reads: Sequence[KeyedRead], schema: KeySchema) -> None:
         raise faults[0]
 
 
-def _check_as_query(read: KeyedRead, schema: KeySchema) -> None:
+def _check_as_query(read: KeyedRead, key_names: Sequence[str]) -> None:
     check_partition_value(read.partition.name, read.partition.values[0])
     if read.sort is not None:
         for value in read.sort.values:
@@ -176,7 +233,7 @@ def _check_as_query(read: KeyedRead, schema: KeySchema) -> None:
     if not read.filters:
         return
     filtered = read.filtered_attributes()
-    for name in reversed(schema.names):
+    for name in key_names:
         if name in filtered:
             raise ValidationError(
                 "Filter Expression can only contain non-primary key attributes: "
@@ -184,44 +241,55 @@ def _check_as_query(read: KeyedRead, schema: KeySchema) -> None:
             )
 
 
-_Terms = tuple[Leaf | ConditionTree, ...]
+_Terms = tuple[Leaf | ConditionTree | None, ...]
+"""The terms of a disjunct: key conditions, filters, and None for each reason to scan."""
 
 
 def _disjuncts(tree: ConditionTree, schema: KeySchema) -> list[_Terms]:
-    """The first disjuncts of a condition: all of them, or one more than `READS_MAX`."""
+    """The first `_DISJUNCTS_MAX` disjuncts of a condition."""
     if isinstance(tree, And):
         product: list[_Terms] = [()]
         for term in tree.terms:
             further = _disjuncts(term, schema)
             joined = (one + other for one in product for other in further)
-            product = list(islice(joined, READS_MAX + 1))
+            product = list(islice(joined, _DISJUNCTS_MAX))
         return product
     if (leaf := leaf_of(tree, schema)) is not None:
-        return [(each,) for each in leaf.alternatives()[: READS_MAX + 1]]
+        return [(each,) for each in leaf.alternatives()]
     if isinstance(tree, Or) and _splits(tree, schema):
         found = chain.from_iterable(_disjuncts(term, schema) for term in tree.terms)
-        return list(islice(found, READS_MAX + 1))
-    return [(tree,)]
+        return list(islice(found, _DISJUNCTS_MAX))
+    return [(None if _needs_scan(tree, schema) else tree,)]
 
 
-def _splits(tree: ConditionTree, schema: KeySchema) -> bool:
-    """Whether a condition names a key attribute outside of every NOT. Only such an OR is spread."""
+def _tests(tree: ConditionTree) -> Iterator[ConditionTree]:
+    """What AND and OR join in a condition, in the order of the text."""
     if isinstance(tree, And | Or):
-        return any(_splits(term, schema) for term in tree.terms)
-    return not isinstance(tree, Not) and _names_key(tree, schema)
+        for term in tree.terms:
+            yield from _tests(term)
+    else:
+        yield tree
+
+
+def _splits(tree: Or, schema: KeySchema) -> bool:
+    """Whether an OR is spread. Neither a trailing nor a negated key attribute does that alone, but both do."""
+    tests = list(_tests(tree))
+    roles = {_role(test, schema) for test in tests if not isinstance(test, Not)}
+    if _Role.SCAN in roles or _Role.KEY_FILTER in roles:
+        return True
+    return _Role.TRAILING_KEY in roles and any(_needs_scan(test, schema) for test in tests)
 
 
 def _keyed_read(terms: _Terms, schema: KeySchema) -> KeyedRead | None:
     leaves: dict[str, Leaf] = {}
     filters = []
     for term in terms:
-        if isinstance(term, Leaf):
-            if leaves.setdefault(term.name, term) != term:
-                return None
-        elif _needs_scan(term, schema):
+        if term is None:
             return None
-        else:
+        if not isinstance(term, Leaf):
             filters.append(term)
+        elif leaves.setdefault(term.name, term) != term:
+            return None
     partition = leaves.pop(schema.partition_name, None)
     if partition is None:
         return None
@@ -229,17 +297,17 @@ def _keyed_read(terms: _Terms, schema: KeySchema) -> KeyedRead | None:
 
 
 def _needs_scan(term: ConditionTree, schema: KeySchema) -> bool:
-    """Whether a term that is no leaf is a single test of a key attribute, other than against another attribute."""
-    while isinstance(term, Not):
-        term = term.term
-    match term:
-        case And() | Or() | Comparison(left=Path(), right=Path()):
-            return False
-        case _:
-            return _names_key(term, schema)
+    """Whether a term that is neither a leaf nor spread makes its disjunct a scan."""
+    test = term
+    while isinstance(test, Not):
+        test = test.term
+    if isinstance(test, And | Or):
+        return False
+    role = _role(test, schema)
+    return role is _Role.SCAN or (role is _Role.KEY_FILTER and test is not term)
 
 
-def _names_key(tree: ConditionTree, schema: KeySchema) -> bool:
+def _names_key(tree: ConditionTree | Operand, schema: KeySchema) -> bool:
     return any(path.elements[0] in schema.names for path in _paths(tree))
 
 

@@ -4,8 +4,9 @@ A condition that holds only for certain partition keys (equality or IN on the pa
 every OR) becomes a query of those keys' items, with what it says of the sort key as the range; any other
 condition becomes a scan. What the ranges do not say by themselves is left as a filter.
 
-Conditions are spread into branches, one for each combination of alternatives that name key attributes. The
-number of branches is bounded, and everything else stays in the filter, so the plan is right however it was made.
+Conditions are spread into branches, one for each combination of alternatives that name key attributes. Everything
+else stays in the filter, so the plan is right however it was made. Too many branches are refused where the service
+reads by key, and become a scan where it scans.
 
 Source: texts and limits as recorded on the service by the authors of floci and of dynamodb-conformance.
 """
@@ -34,6 +35,7 @@ from datamodel.partiql.key_conditions import (
     TOO_MANY_READS,
     KeyedRead,
     Leaf,
+    check_paths,
     key_type,
     keyed_reads,
     leaf_of,
@@ -73,11 +75,11 @@ class KeyPlan(msgspec.Struct, frozen=True):
     _part: int
     _index: int
 
-    def check_no_overlap(self, table_id: int) -> None:
-        """Check that no item is asked for by two of the keyed reads.
+    def check_reads(self, table_id: int) -> None:
+        """Check that the keyed reads ask for no item twice, and are not too many.
 
         Raises:
-            ValidationError: One may be.
+            ValidationError: They may, or they are.
         """
         if len(self.keyed_reads) < 2:
             return
@@ -92,6 +94,8 @@ class KeyPlan(msgspec.Struct, frozen=True):
         ranges = [(start, end) for start, end in ranges if start < end]
         if any(start < end for (_, end), (start, _) in pairwise(ranges)):
             raise ValidationError(OVERLAP)
+        if len(self.keyed_reads) > READS_MAX:
+            raise ValidationError(TOO_MANY_READS)
 
     def ranges(
         self, table_id: int, *, descending: bool = False, order: str | None = None
@@ -103,6 +107,7 @@ class KeyPlan(msgspec.Struct, frozen=True):
             descending: Each partition key's items from the end.
             order: `asc` or `desc` to order by the partition key; None for the order of the statement.
         """
+        assert len(self.keyed_reads) <= READS_MAX, "`check_reads` refuses a plan that may lack keys"
         collections = list(self._collections)
         if order is not None:
             collections.sort(
@@ -162,16 +167,17 @@ def plan_keys(
         index: Number of that global index, else 0.
 
     Raises:
-        ValidationError: A key attribute is compared with a value of another type, or there are too many reads.
+        ValidationError: A key attribute is compared with a value of another type.
     """
-    if where is None or not _pins_partition(where, schema):
-        if where is not None:
-            keyed_reads(where, schema)  # for its checks
+    reads = () if where is None else keyed_reads(where, schema)
+    branches: list[_Branch] | None = None
+    if where is not None and _pins_partition(where, schema):
+        branches = [
+            (read.partition,) if read.sort is None else (read.partition, read.sort)
+            for read in reads
+        ] or _spread(where, schema)
+    if where is None or branches is None:
         return KeyPlan(True, where, (), (), (), schema, part, index)
-    branches = _spread(where, schema)
-    if branches is None or len(branches) > READS_MAX:  # (one IN can have more)
-        raise ValidationError(TOO_MANY_READS)
-    reads = keyed_reads(where, schema)
     collections: list[_Collection] = []
     for branch in branches:
         _add_branch(collections, branch, schema)
@@ -253,7 +259,7 @@ def _spread(tree: ConditionTree, schema: KeySchema) -> list[_Branch] | None:
             branches = [one + other for one in branches for other in further]
         return branches
     if (leaf := leaf_of(tree, schema)) is not None:
-        return [(each,) for each in leaf.alternatives()]
+        return [(each,) for each in leaf.alternatives()] if len(leaf.values) <= READS_MAX else None
     if isinstance(tree, Or) and _names_key(tree, schema):
         alternatives: list[_Branch] = []
         for term in tree.terms:
@@ -268,11 +274,15 @@ def _spread(tree: ConditionTree, schema: KeySchema) -> list[_Branch] | None:
 # --- the key of one item -----------------------------------------------------------------------------------
 
 
-def split_key(where: ConditionTree | None, schema: KeySchema) -> tuple[Item, ConditionTree | None]:
+def split_key(
+    where: ConditionTree | None, schema: KeySchema, *, is_check: bool = False
+) -> tuple[Item, ConditionTree | None]:
     """The key that the condition of a write pins, and what else it says.
 
+    In an EXISTS, which `is_check`, a second value for a key attribute is one more condition, and so fails.
+
     Raises:
-        ValidationError: It does not say what each key attribute equals, or it says two things.
+        ValidationError: It does not say what each key attribute equals, says two things, or looks into one.
     """
     if where is None:
         raise ValidationError(NO_FULL_KEY)
@@ -281,10 +291,14 @@ def split_key(where: ConditionTree | None, schema: KeySchema) -> tuple[Item, Con
     for term in where.terms if isinstance(where, And) else (where,):
         leaf = leaf_of(term, schema)
         if leaf is None or leaf.operator != "=":
+            if not isinstance(term, Or):
+                check_paths(term, schema)
             rest.append(term)
+        elif equal(key.setdefault(leaf.name, leaf.values[0]), leaf.values[0]):
             continue
-        value = leaf.values[0]
-        if not equal(key.setdefault(leaf.name, value), value):
+        elif is_check:
+            rest.append(term)
+        else:
             raise ValidationError(
                 f"Multiple conditions on same key {leaf.name}. "
                 "Only single item Update/Insert/Delete are supported"

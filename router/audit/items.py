@@ -130,7 +130,7 @@ def _keyed(member: Any, table: TableDescription) -> list[Any]:
         case Insert():
             return [member.item]
         case Update() | Delete() | Exists():
-            return [split_key(member.where, schema)[0]]
+            return [split_key(member.where, schema, is_check=isinstance(member, Exists))[0]]
         case Select():
             with suppress(DynamoDBError):
                 return [split_key(member.where, schema)[0]]

@@ -2,15 +2,20 @@
 
 A batch is no unit: its statements run side by side, and each has its own outcome in the answer, which succeeds
 even if none of them did. Two faults refuse the whole: reads beside writes, and an item that is named twice.
-Statements that are wrong by themselves have no part in either.
+A statement has a part in these only as far as it gets (`_Stage`).
+
+Source of the stages: tests of ExtendDB against the service, November and December 2026.
 """
 
-from collections.abc import Mapping
+from contextlib import suppress
+from enum import IntEnum
 from functools import partial
+from itertools import compress
 from typing import Any, Final
 
 import msgspec
 
+from catalog.tables.table_descriptions import table_name_of
 from datamodel.api.requests.statements import BatchExecuteStatementInput, BatchStatementRequest
 from datamodel.errors import (
     AccessDeniedError,
@@ -26,33 +31,35 @@ from datamodel.errors import (
     TransactionConflictError,
     ValidationError,
 )
-from datamodel.items.key_encoding import PARTITION_KEY_TOO_LONG, SORT_KEY_TOO_LONG
-from datamodel.partiql import Select, Statement, Update, prepare_parameters, prepare_statement
+from datamodel.partiql import (
+    Select,
+    Statement,
+    Update,
+    prepare_parameters,
+    prepare_statement,
+    projection_of,
+)
 from router.admission.capacity import IndexName, IndexUnits, consumed_capacities
 from router.call import Call
 from router.items.batches import DUPLICATE_KEYS, count_overload
 from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry
 from router.statements.preparation import prepare_all
-from router.statements.select_plans import SelectOptions
+from router.statements.select_plans import SelectOptions, bind_select, plan, reads_one_item
 from router.statements.statement_pages import first_fault, select
 from router.statements.statements import (
     Outcome,
     StatementCall,
+    bind_write,
     check_write,
     key_of_statement,
     write,
+    write_action,
 )
 from router.tables.lookup import authorise_table, find_table, known_table
 
 _OPERATION: Final = "BatchExecuteStatement"
 _INTERNAL: Final = "InternalServerError"
-# The service finds these only when it executes a statement, so their outcomes name the table.
-_FOUND_LATE: Final = (
-    PARTITION_KEY_TOO_LONG,
-    SORT_KEY_TOO_LONG,
-    "One or more parameter values were invalid: Cannot update attribute ",
-)
 # The error code that a statement's outcome shows for each exception. Any other is an internal error.
 _CODES: Final = {
     AccessDeniedError.code: "AccessDenied",
@@ -68,6 +75,34 @@ _CODES: Final = {
 }
 
 
+class _Stage(IntEnum):
+    """How far a statement gets before a partition is asked. Each stage includes those before it."""
+
+    FAILED = 0
+    """It is malformed, or does not fit its table or the table's key, or there is no such table."""
+    BOUND = 1
+    """It counts as a read or a write."""
+    KEYED = 2
+    """It is a request for one item, so its error names the table."""
+    VALID = 3
+    """That request is valid, so no other statement may name the item."""
+
+
+def _stage_in(entry: TableEntry, statement: Statement) -> _Stage:
+    stage = _Stage.FAILED
+    with suppress(DynamoDBError):
+        if isinstance(statement, Select):
+            bind_select(entry, statement, SelectOptions(in_batch=True))
+            stage = _Stage.KEYED if reads_one_item(entry, statement) else _Stage.BOUND
+            plan(entry, statement, SelectOptions(in_batch=True))
+        else:
+            bind_write(entry.schema, statement)
+            stage = _Stage.KEYED
+            write_action(entry, statement, return_on_failure=False)
+        stage = _Stage.VALID
+    return stage
+
+
 def handle(request: BatchExecuteStatementInput, call: Call) -> None:
     """Execute every statement that can be; answer when all have ended."""
     prepare = partial(_prepare, call)
@@ -81,6 +116,8 @@ def _prepare(call: Call, member: BatchStatementRequest) -> Statement | DynamoDBE
             member.Statement, lambda: prepare_parameters(member.Parameters)
         )
         check_write(statement)
+        if isinstance(statement, Select) and statement.columns is not None:
+            projection_of(statement.columns)
     except ValidationError as error:
         return first_fault(call, member.Statement, error)
     return statement
@@ -92,7 +129,8 @@ class _Batch:
     def __init__(self, request: BatchExecuteStatementInput, call: Call) -> None:
         self._request = request
         self._call = call
-        self._entries: Mapping[str, TableEntry] = {}
+        self._entries: dict[str, TableEntry] = {}
+        self._missing: set[str] = set()
         self._busy: list[TableEntry | None] = []
         self._prepared: list[Statement | DynamoDBError] = []
         self._left = len(request.Statements)
@@ -111,14 +149,9 @@ class _Batch:
             for one, member in zip(prepared, self._request.Statements, strict=True)
             if not isinstance(one, DynamoDBError)
         ]
-        found = [one for one, _ in self._call.statements]
-        if len({isinstance(statement, Select) for statement in found}) > 1:
-            raise ValidationError(
-                "Read and write requests together in the same batch is not supported."
-            )
-        self._find_tables(list(dict.fromkeys(one.table for one in found)), {})
+        self._find_tables(list(dict.fromkeys(one.table for one, _ in self._call.statements)))
 
-    def _find_tables(self, names: list[str], entries: dict[str, TableEntry]) -> None:
+    def _find_tables(self, names: list[str]) -> None:
         """Look all tables up, then execute. A missing table is reported by its own statements."""
         while names:
             name = names.pop()
@@ -127,55 +160,63 @@ class _Batch:
             except DynamoDBError:
                 continue
             if entry is None:
-                find_table(self._call, name, partial(self._found, name, names, entries))
+                find_table(self._call, name, partial(self._found, name, names))
                 return
-            entries[name] = entry
-        self._execute_all(entries)
+            self._entries[name] = entry
+        self._execute_all()
 
-    def _found(
-        self,
-        name: str,
-        names: list[str],
-        entries: dict[str, TableEntry],
-        found: TableEntry | DynamoDBError,
-    ) -> None:
+    def _found(self, name: str, names: list[str], found: TableEntry | DynamoDBError) -> None:
         if isinstance(found, TableEntry):
-            entries[name] = found
-        self._call.guard(partial(self._find_tables, names))(entries)
+            self._entries[name] = found
+        elif isinstance(found, ResourceNotFoundError):
+            self._missing.add(name)
+        self._call.guard(self._find_tables)(names)
 
-    def _has_duplicates(self, entries: Mapping[str, TableEntry]) -> bool:
-        """Whether two statements name one item.
+    def _stage(self, statement: Statement, member: BatchStatementRequest) -> _Stage:
+        """Find how far a statement gets. A denied one is `BOUND`, since any other stage tells about its table."""
+        if self._is_denied(statement, member):
+            return _Stage.BOUND
+        entry = self._entries.get(statement.table)
+        if entry is None:
+            return _Stage.FAILED if statement.table in self._missing else _Stage.BOUND
+        return _stage_in(entry, statement)
 
-        Denied ones do not count: that would reveal facts about their table.
-        """
-        keyed = [
-            ((entries[one.table].name, key), one, member)
-            for one, member in zip(self._prepared, self._request.Statements, strict=True)
-            if not isinstance(one, DynamoDBError)
-            and one.table in entries
-            and (key := key_of_statement(one, entries[one.table])) is not None
-        ]
-        if len({key for key, _, _ in keyed}) == len(keyed):
-            return False
-        keys = [
-            key for key, one, member in keyed if self._is_allowed(one, member, entries[one.table])
-        ]
-        return len(set(keys)) != len(keys)
+    def _is_denied(self, statement: Statement, member: BatchStatementRequest) -> bool:
+        services, entry = self._call.services, self._entries.get(statement.table)
 
-    def _is_allowed(
-        self, statement: Statement, member: BatchStatementRequest, entry: TableEntry
-    ) -> bool:
+        def authorise(part: StatementCall) -> None:
+            name = table_name_of(statement.table, services.region, services.account_id)
+            table = services.catalog.view.tables.get(name) if entry is None else entry.description
+            authorise_table(part, name, table)
+
         trial = StatementCall(self._call, _OPERATION, lambda *_: None)
-        trial.start(
-            statement, member, lambda part: authorise_table(part, entry.name, entry.description)
-        )
-        return trial.is_open
+        trial.start(statement, member, authorise)
+        return not trial.is_open
 
-    def _execute_all(self, entries: Mapping[str, TableEntry]) -> None:
-        if self._has_duplicates(entries):
-            self._call.fail(ValidationError(DUPLICATE_KEYS))
+    def _check_whole(self) -> None:
+        """Refuse reads beside writes, and an item that is named twice. Most batches need no stages for that."""
+        statements, entries = self._call.statements, self._entries
+        keys = [
+            (entry.name, key_of_statement(one, entry) or place)
+            if (entry := entries.get(one.table))
+            else place
+            for place, (one, _) in enumerate(statements)
+        ]
+        are_reads = [isinstance(one, Select) for one, _ in statements]
+        if len(set(are_reads)) <= 1 and len(set(keys)) == len(keys):
             return
-        self._entries = entries
+        stages = [self._stage(one, member) for one, member in statements]
+        if len(set(compress(are_reads, (stage >= _Stage.BOUND for stage in stages)))) > 1:
+            raise ValidationError(
+                "Read and write requests together in the same batch is not supported."
+            )
+        keys = list(compress(keys, (stage is _Stage.VALID for stage in stages)))
+        if len(set(keys)) != len(keys):
+            raise ValidationError(DUPLICATE_KEYS)
+
+    def _execute_all(self) -> None:
+        self._check_whole()
+        entries = self._entries
         named = [one.table for one in self._prepared if not isinstance(one, DynamoDBError)]
         self._tables = list(dict.fromkeys(entries[name].name for name in named if name in entries))
         for place, one in enumerate(self._prepared):
@@ -194,12 +235,9 @@ class _Batch:
             if isinstance(outcome, OverloadError):
                 self._busy.append(self._entries.get(statement.table))
             asked = part.table_name
-            if isinstance(outcome, ValidationError) and outcome.message.startswith(_FOUND_LATE):
-                asked = (
-                    self._entries[statement.table].name
-                    if statement.table in self._entries
-                    else None
-                )
+            is_early = asked is None and isinstance(outcome, ValidationError)
+            if is_early and self._stage(statement, member) is _Stage.KEYED:
+                asked = self._entries[statement.table].name
             self._end(place, asked, outcome)
 
         def run(part: StatementCall) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from catalog.cluster_version import Version
 from datamodel.api.requests.statements import ExecuteStatementInput
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.items.attribute_values import AttributeValue
@@ -35,16 +36,21 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
         raise first_fault(call, request.Statement, error) from error
     call.statements = ((statement, request),)
     check_write(statement)
+    # A router of 1.0.0rc2 could not go on with a read in the order of the keys.
+    keeps_listed_order = not call.services.catalog.view.is_at_least(Version.HIDDEN_KEYS)
 
     def ended(_: StatementCall, outcome: Outcome | DynamoDBError) -> None:
         if isinstance(outcome, DynamoDBError):
             call.fail(outcome)
             return
         parts = [b'"Items":[%b]' % b",".join(outcome.items)]
-        place = outcome.next_range if outcome.last_key is None else outcome.last_key
-        if place is not None:
-            digest = statement_digests(request.Statement, parameters)[0]
-            token = make_token(digest, place, is_converted=outcome.is_converted)
+        if outcome.next_place is not None:
+            token = make_token(
+                statement_digests(request.Statement, parameters)[0],
+                outcome.next_place,
+                is_converted=outcome.is_converted,
+                keeps_listed_order=keeps_listed_order,
+            )
             parts.append(b'"NextToken":"%b"' % token.encode())
         if outcome.last_key is not None:
             parts.append(b'"LastEvaluatedKey":' + outcome.last_key)
@@ -56,15 +62,17 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
         call.succeed(b"{%b}" % b",".join(parts))
 
     def run(part: StatementCall) -> None:
+        nonlocal keeps_listed_order
         if isinstance(statement, Select):
             start = None
             if request.NextToken is not None:
                 digests = statement_digests(request.Statement, parameters)
                 try:
-                    start = read_token(request.NextToken, digests)
+                    start, keeps_listed_order = read_token(request.NextToken, digests)
                 except ValidationError as error:
                     raise first_fault(call, request.Statement, error) from error
-            options = SelectOptions(request.ConsistentRead is True, request.Limit or 0, start)
+            strong, limit = request.ConsistentRead is True, request.Limit or 0
+            options = SelectOptions(strong, limit, start, keeps_listed_order=keeps_listed_order)
             select(part, statement, options)
         else:
             returns_old = request.ReturnValuesOnConditionCheckFailure == ALL_OLD

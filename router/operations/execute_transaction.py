@@ -18,6 +18,7 @@ from datamodel.items.items import Item
 from datamodel.items.key_encoding import KEY_MISMATCH, check_key
 from datamodel.partiql import (
     NO_FULL_KEY,
+    PATH_INTO_KEY,
     Delete,
     Exists,
     Insert,
@@ -267,8 +268,10 @@ def _check_form(statement: _Statement, entry: TableEntry | None) -> None:
                 )
         case Exists():
             try:
-                _, condition = split_key(statement.where, entry.schema)
+                _, condition = split_key(statement.where, entry.schema, is_check=True)
             except ValidationError as error:
+                if error.message != NO_FULL_KEY:
+                    raise
                 raise ValidationError(_EXISTS) from error
             if condition is None:
                 raise ValidationError(_EXISTS)
@@ -303,7 +306,7 @@ def _fitting(
         else:
             reasons.append(Reason("None"))
     if any(reason.code != "None" for reason in reasons):
-        raise cancelled(reasons)
+        raise cancelled(reasons, names_all=True)
     return [entry for entry, _ in wanted if entry is not None]
 
 
@@ -325,7 +328,7 @@ def _action(statement: _Write, return_on_failure: bool, entry: TableEntry) -> Ac
     try:
         return write_action(entry, statement, return_on_failure=return_on_failure)
     except ValidationError as error:
-        if error.message == NO_FULL_KEY:
+        if error.message.startswith((NO_FULL_KEY, PATH_INTO_KEY)):
             raise ValidationError(KEY_MISMATCH) from error
         raise
 

@@ -2,6 +2,9 @@
 
 Version 1 is JSON, which routers of every release read. JSON takes six characters for a control character, so long
 keys may not fit into a request. Such a token has version 2, in MessagePack, where the longest keys fit twice over.
+
+These two belong to a read of partition keys in the order of the statement, as in 1.0.0rc2. Version 3, also in
+MessagePack, belongs to a read in the order of the keys. A read keeps its order, or it would skip and repeat items.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -23,7 +26,7 @@ _DIGEST_BYTES: Final = 16
 
 _Place: TypeAlias = int | dict[str, dict[str, str]]
 _decode_json = msgspec.json.Decoder(tuple[Literal[1], str, _Place]).decode
-_decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
+_decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2, 3], str, _Place]).decode
 
 
 def statement_digests(text: str, parameters: Sequence[AttributeValue]) -> list[str]:
@@ -46,7 +49,9 @@ def _sortable(members: EncodedMembers) -> object:
     return members.decoded if has_map else msgspec.Raw(members.body)
 
 
-def make_token(digest: str, place: bytes | int, *, is_converted: bool = False) -> str:
+def make_token(
+    digest: str, place: bytes | int, *, is_converted: bool, keeps_listed_order: bool
+) -> str:
     """The NextToken for the page behind a key (as JSON), or from a range on.
 
     The key of a table that `is_converted` gets the mark of `converted_order`.
@@ -54,14 +59,16 @@ def make_token(digest: str, place: bytes | int, *, is_converted: bool = False) -
     start = msgspec.json.decode(place) if isinstance(place, bytes) else place
     if is_converted and isinstance(start, dict):
         start = marked(start)
+    if not keeps_listed_order:
+        return urlsafe_b64encode(msgspec.msgpack.encode([3, digest, start])).decode()
     token = urlsafe_b64encode(msgspec.json.encode([1, digest, start]))
     if len(token) > TOKEN_LENGTH_MAX:
         token = urlsafe_b64encode(msgspec.msgpack.encode([2, digest, start]))
     return token.decode()
 
 
-def read_token(token: str, digests: list[str]) -> _Place:
-    """The key or number in a NextToken; whether it is one of the table is not checked.
+def read_token(token: str, digests: list[str]) -> tuple[_Place, bool]:
+    """The key or number in a NextToken, unchecked against the table, and whether the read keeps the listed order.
 
     Raises:
         ValidationError: It is no token of this statement.
@@ -69,9 +76,9 @@ def read_token(token: str, digests: list[str]) -> _Place:
     try:
         content = urlsafe_b64decode(token)
         decode = _decode_json if content.startswith(b"[") else _decode_msgpack
-        _, given, place = decode(content)
+        version, given, place = decode(content)
     except (ValueError, msgspec.DecodeError) as error:
         raise ValidationError("Invalid NextToken") from error
     if given not in digests:
         raise ValidationError(OTHER_TOKEN)
-    return place
+    return place, version < 3

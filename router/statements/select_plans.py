@@ -21,7 +21,7 @@ from datamodel.partiql import (
     plan_keys,
     whole_key,
 )
-from datamodel.partiql.key_conditions import check_as_queries, has_common_partitions
+from datamodel.partiql.key_conditions import check_as_queries, check_paths, has_common_partitions
 from datamodel.partiql.key_plan import OVERLAP
 from datamodel.partiql.statements import Column
 from router.paging.converted_order import BEGIN_AGAIN, unmarked
@@ -64,12 +64,14 @@ class SelectOptions(msgspec.Struct, frozen=True):
         start: The key behind which to go on, as it came back from the client, or the number of the range with
             which to go on; None for the start.
         in_batch: Whether the statement must read one item by its key.
+        keeps_listed_order: Whether partition keys are read in the order of the statement, as 1.0.0rc2 reads them.
     """
 
     strong: bool = False
     limit: int = 0
     start: Any = None
     in_batch: bool = False
+    keeps_listed_order: bool = False
 
 
 class SelectPlan(PagePlan, frozen=True):
@@ -78,10 +80,45 @@ class SelectPlan(PagePlan, frozen=True):
     Attributes:
         columns: The columns that the router picks from the items; None if partitions return them as wanted.
         next_range: Number of the statement's first range that is left for later pages; None if there is none.
+        reads_whole_keys: Whether each range is the key of one item.
     """
 
     columns: Sequence[Column] | None = None
     next_range: int | None = None
+    reads_whole_keys: bool = False
+
+
+def bind_select(
+    entry: TableEntry, statement: Select, options: SelectOptions
+) -> tuple[ReadTarget, KeyPlan]:
+    """Translate a SELECT into reads of its table or index. The reads themselves are checked by `plan`.
+
+    Raises:
+        ValidationError: It cannot be translated. Faults are found in the service's order.
+    """
+    target = read_target(entry, statement.index)
+    if target is not None and target.global_index is not None:
+        _check_index(target.global_index, options)
+    if target is None:
+        refuse_vector_index(entry, statement.index, "Scan")
+        raise ValidationError("The table does not have the specified index")
+    if statement.where is not None and statement.nested_attributes:
+        check_paths(statement.where, target.schema)
+    for name, _ in statement.order_by:
+        if name not in target.schema.names:
+            raise ValidationError(
+                f"Attribute {name} in ORDER BY clause must be part of the primary key"
+            )
+    keys = plan_keys(statement.where, target.schema, target.part, target.number)
+    if statement.order_by:
+        _check_order(statement, keys, target.schema)
+    keys.check_reads(entry.table_id)
+    return target, keys
+
+
+def reads_one_item(entry: TableEntry, statement: Select) -> bool:
+    """Whether a SELECT gives one whole key of the table and no more."""
+    return statement.index is None and whole_key(statement.where, entry.schema) is not None
 
 
 def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> SelectPlan:
@@ -90,21 +127,13 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
     Raises:
         ValidationError: The statement or its token does not fit the table. Faults are found in the service's order.
     """
-    target = read_target(entry, statement.index)
-    if target is not None and target.global_index is not None:
-        _check_index(target.global_index, options)
-    if target is None:
-        refuse_vector_index(entry, statement.index, "Scan")
-        raise ValidationError("The table does not have the specified index")
-    if options.in_batch and (
-        statement.index is not None or whole_key(statement.where, entry.schema) is None
-    ):
+    target, keys = bind_select(entry, statement, options)
+    if options.in_batch and not reads_one_item(entry, statement):
         raise ValidationError(_BATCH_KEY)
+    names = target.schema.names
+    check_as_queries(keys.keyed_reads, names[::-1] if target.global_index is None else names)
     entry.check_scalar_keys(statement.nested_attributes)
-    keys = plan_keys(statement.where, target.schema, target.part, target.number)
-    keys.check_no_overlap(entry.table_id)
-    order, reverse = _order_of(statement, keys, target.schema)
-    check_as_queries(keys.keyed_reads, target.schema)
+    order, reverse = _order_of(statement, target.schema, options)
     if has_common_partitions(statement.where, keys.keyed_reads, target.schema):
         _check_filter(keys, target)
     request, fetch = _page_request(statement.columns, keys, target, options, reverse)
@@ -125,7 +154,15 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
         target.part if has_other_parts else -1,
         columns=_columns_to_pick(statement.columns, request),
         next_range=len(ranges) - later if later > 0 else None,
+        reads_whole_keys=_reads_whole_keys(keys, target),
     )
+
+
+def _reads_whole_keys(keys: KeyPlan, target: ReadTarget) -> bool:
+    if keys.is_scan or target.index_name is not None:
+        return False
+    sorts = {read.sort and read.sort.operator for read in keys.keyed_reads}
+    return target.schema.sort_name is None or sorts == {"="}
 
 
 def _check_index(index: GlobalIndex, options: SelectOptions) -> None:
@@ -254,35 +291,28 @@ def _check_filter(keys: KeyPlan, target: ReadTarget) -> None:
         )
 
 
-def _order_of(statement: Select, keys: KeyPlan, schema: KeySchema) -> tuple[str | None, bool]:
-    """How ORDER BY orders partition keys (`asc`, `desc`, None for as they come), and whether to read backwards.
-
-    Raises:
-        ValidationError: The order asked for is not that of keys.
-    """
-    if not statement.order_by:
-        return None, False
-    directions: dict[str, bool] = {}
-    for name, descending in statement.order_by:
-        if name not in schema.names:
-            raise ValidationError(
-                f"Attribute {name} in ORDER BY clause must be part of the primary key"
-            )
-        directions.setdefault(name, descending)
-    if keys.is_scan:
+def _check_order(statement: Select, keys: KeyPlan, schema: KeySchema) -> None:
+    """Refuse an ORDER BY that the service's plan cannot give, even if ours could."""
+    if not keys.keyed_reads:
         raise ValidationError(
             "Must have at least one non-optional hash key condition in WHERE clause "
             "when using ORDER BY clause."
         )
-    by_partition = directions.get(schema.partition_name)
-    if by_partition is None and len(keys.partition_values) > 1:
+    if len(keys.partition_values) > 1 and schema.partition_name not in dict(statement.order_by):
         raise ValidationError(
             "Must have hash key in ORDER BY clause when more than one hash key condition specified "
             "in WHERE clause."
         )
-    order = None if by_partition is None else ("desc" if by_partition else "asc")
-    if schema.sort_name is None:
-        return order, False
+
+
+def _order_of(
+    statement: Select, schema: KeySchema, options: SelectOptions
+) -> tuple[str | None, bool]:
+    """The order of partition keys (`asc`, `desc`, None for as they are listed), and whether to read backwards."""
+    if not statement.order_by:
+        return None if options.keeps_listed_order else "asc", False
+    descends = dict(reversed(statement.order_by))  # an attribute's first mention counts
     # As recorded on the service: the partition key counts first wherever it stands in the list, and an ORDER BY
     # that does not name the sort key reads it backwards.
-    return order, directions.get(schema.sort_name, True)
+    reverse = schema.sort_name is not None and descends.get(schema.sort_name, True)
+    return "desc" if descends.get(schema.partition_name) else "asc", reverse

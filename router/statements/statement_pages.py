@@ -99,24 +99,29 @@ def first_fault(call: Call, text: str, error: ValidationError) -> ValidationErro
 
 
 def _outcome(planned: SelectPlan, page: PageResult) -> Outcome:
-    last_key = next_range = None
-    if page.last_key is None:
-        next_range = planned.next_range
-    elif _may_go_on(
-        planned, page.last_range, encode_position(page.entry, planned.target, page.last_key)
-    ):
-        last_key = encode_item(page.last_key)
+    last_key = None
+    place: bytes | int | None = planned.next_range
+    if page.last_key is not None:
+        key = encode_item(page.last_key)
+        position = encode_position(page.entry, planned.target, page.last_key)
+        place = key if _may_go_on(planned, page.last_range, position) else None
+        is_whole = planned.ranges[page.last_range] == (position, position + b"\x00")
+        if is_whole or planned.reads_whole_keys:
+            # The service shows a whole key if the page is full, whether or not another follows.
+            last_key = key if page.count == planned.request.limit else None
+        elif place is not None:
+            last_key = key
     items = page.items if planned.columns is None else _pick(planned.columns, page.items)
     is_converted = page.entry.stored.keys_converted_ms is not None
-    return Outcome(
-        page.entry.name, page.units, items, last_key, page.indexes, next_range, is_converted
-    )
+    return Outcome(page.entry.name, page.units, items, last_key, page.indexes, place, is_converted)
 
 
 def _may_go_on(planned: SelectPlan, last_range: int, position: bytes) -> bool:
     """Whether an item can follow this key. None can in a last range that pins the whole key."""
     if planned.next_range is not None or last_range + 1 < len(planned.ranges):
         return True
+    if planned.reads_whole_keys and planned.target.schema.sort_name is None:
+        return False
     start, end = planned.ranges[last_range]
     return start < position if planned.request.reverse else position + b"\x00" < end
 

@@ -72,9 +72,9 @@ class Outcome:
         table: Name of its table.
         units: Capacity units that it consumed of the table itself.
         items: JSON bodies of the items read, or of what RETURNING asks for.
-        last_key: Where the page ended, if there may be more.
+        last_key: The page's LastEvaluatedKey, if it has one.
         indexes: What it consumed of indexes.
-        next_range: With which range of keys the next page begins, where no key says so.
+        next_place: The key behind which the next page begins, or the number of its first range; None at the end.
         is_converted: Whether a key conversion has changed the order of its table.
     """
 
@@ -83,7 +83,7 @@ class Outcome:
     items: Sequence[bytes] = field(default_factory=tuple)
     last_key: bytes | None = None
     indexes: IndexUnits = ()
-    next_range: int | None = None
+    next_place: bytes | int | None = None
     is_converted: bool = False
 
 
@@ -95,8 +95,8 @@ class StatementCall(Call):
 
     Attributes:
         table_name: Name of the table that was asked; None until one was.
-        failed_units: Write units that a failed condition consumed: those of the item that is stored, or of the one
-            that was to be inserted if that is larger.
+        failed_units: Write units of a write that failed on the stored item: those of that item, or of the one that
+            was to be inserted if that is larger.
         before_denial: Finds a fault that the service reports even to a caller without permission.
     """
 
@@ -161,6 +161,10 @@ class StatementCall(Call):
         if isinstance(error, ConditionalCheckFailedError) and isinstance(answer, Refused):
             stored = answer.reasons[0].old_size if answer.reasons else 0
             self.failed_units = write_units(stored, self._insert_size)
+        elif isinstance(error, ValidationError) and isinstance(answer, Refused) and answer.reasons:
+            self.failed_units = write_units(answer.reasons[0].old_size, 0)
+            self._entry.usage.writes.used += self.failed_units
+            self.context.write_units += self.failed_units
         return error
 
     def end(self, outcome: Outcome) -> None:
@@ -208,7 +212,7 @@ def key_of_statement(statement: Statement | Exists, entry: TableEntry) -> bytes 
             case Select():
                 key = None if statement.index else whole_key(statement.where, schema)
             case Update() | Delete() | Exists():
-                key, _ = split_key(statement.where, schema)
+                key, _ = split_key(statement.where, schema, is_check=isinstance(statement, Exists))
         if key is None:
             return None
         check_key(schema, key)
@@ -245,7 +249,7 @@ def write(
         try:
             return write_action(entry, statement, return_on_failure=return_on_failure)
         except ValidationError:
-            _check_key_types(entry.schema, statement)
+            bind_write(entry.schema, statement)
             raise
 
     def written(
@@ -260,8 +264,8 @@ def write(
     send_action(call, statement.table, make_action, written)
 
 
-def _check_key_types(schema: KeySchema, statement: Insert | Update | Delete) -> None:
-    """Check a key outside of transactions, where the service uses the same texts as for other operations.
+def bind_write(schema: KeySchema, statement: Insert | Update | Delete) -> None:
+    """Check that a write outside of transactions names one item. The rest is checked by `write_action`.
 
     Raises:
         ValidationError: An attribute of the key is not there, or of another type.
@@ -295,7 +299,7 @@ def write_action(
         case Delete():
             return _removal(entry, statement, return_on_failure)
         case Exists():
-            return _check(entry, statement, return_on_failure)
+            return _check(entry, statement)
 
 
 def _insertion(entry: TableEntry, statement: Insert) -> Action:
@@ -362,10 +366,13 @@ def _removal(entry: TableEntry, statement: Delete, return_on_failure: bool) -> A
     )
 
 
-def _check(entry: TableEntry, statement: Exists, return_on_failure: bool) -> Action:
-    """EXISTS is a ConditionCheck of the terms beside the key, as in DynamoDB Local. It can hold without an item."""
+def _check(entry: TableEntry, statement: Exists) -> Action:
+    """EXISTS is a ConditionCheck of the terms beside the key, as in DynamoDB Local.
+
+    It can hold without an item, and returns none when it fails.
+    """
     schema = entry.schema
-    key, rest = split_key(statement.where, schema)
+    key, rest = split_key(statement.where, schema, is_check=True)
     check_key(schema, key)
     writer = ExpressionWriter()
     condition = None if rest is None else writer.condition(rest)
@@ -380,8 +387,6 @@ def _check(entry: TableEntry, statement: Exists, return_on_failure: bool) -> Act
         None,
         writer.names or None,
         values,
-        RETURN_NONE,
-        return_on_failure,
     )
 
 

@@ -41,10 +41,10 @@ def check_payload(size_bytes: int) -> None:
         raise ValidationError(f"{TOO_MUCH} Payload Size: {size_bytes}")
 
 
-def cancelled(reasons: Sequence[Reason]) -> DynamoDBError:
+def cancelled(reasons: Sequence[Reason], *, names_all: bool = False) -> DynamoDBError:
     """The error for a transaction of which some actions could not be done.
 
-    Among several invalid actions only the first is named.
+    Among several invalid actions only the first is named, unless it `names_all`.
     """
     told: list[CancellationReason] = []
     has_invalid = False
@@ -55,7 +55,7 @@ def cancelled(reasons: Sequence[Reason]) -> DynamoDBError:
             if has_invalid:
                 told.append(_NONE)
                 continue
-            has_invalid = True
+            has_invalid = not names_all
         told.append(CancellationReason(reason.code, reason.message, reason.item))
     return TransactionCanceledError(told)
 

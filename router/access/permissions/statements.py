@@ -33,7 +33,6 @@ _WRITES: Final = {
     Insert: "dynamodb:PartiQLInsert",
     Update: "dynamodb:PartiQLUpdate",
     Delete: "dynamodb:PartiQLDelete",
-    Exists: _SELECT,
 }
 _RETURN_VALUES: Final = {
     "": "NONE",
@@ -58,10 +57,10 @@ def check_statements(call: Call, name: str, table: TableDescription | None) -> N
             check_select(call, name, table, statement)
         else:
             keys = _WriteKeys(call, table, statement)
-            returns_item = members.ReturnValuesOnConditionCheckFailure == "ALL_OLD"
-            if returns_item and isinstance(statement, Exists):
-                keys.replace("dynamodb:select", "ALL_ATTRIBUTES")
-            check_write(call, _WRITES[type(statement)], name, keys, members)
+            if isinstance(statement, Exists):  # it never returns the item
+                check_table(call, _SELECT, name, table, keys)
+            else:
+                check_write(call, _WRITES[type(statement)], name, keys, members)
 
 
 def check_select(call: Call, name: str, table: TableDescription | None, statement: Select) -> None:
@@ -131,8 +130,9 @@ class _WriteKeys(_StatementKeys):
         if isinstance(self.part, Insert):
             return (self.part.item,)
         assert self.table is not None, "only a table has a partition key to ask for"
+        is_check = isinstance(self.part, Exists)
         try:
-            return (split_key(self.part.where, self.table.key_schema)[0],)
+            return (split_key(self.part.where, self.table.key_schema, is_check=is_check)[0],)
         except ValidationError:  # execution fails in the same function
             return ()
 

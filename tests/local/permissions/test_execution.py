@@ -68,6 +68,54 @@ def requests(name, *keys):
         yield "ExecuteTransaction", {"TransactStatements": statements}
 
 
+def test_a_denied_statement_counts_in_its_batch_whatever_its_table_is_like(world):
+    world.create(own := new_name())
+    world.create(hidden := new_name())
+    caller = user(allow(resource=f"arn:aws:dynamodb:*:*:table/{own}"))
+
+    def send(who, *texts):
+        statements = [{"Statement": text} for text in texts]
+        return world.call(who, "BatchExecuteStatement", {"Statements": statements})
+
+    read = f"SELECT * FROM {own} WHERE pk = 'a'"
+    for write in (
+        f"DELETE FROM {new_name()} WHERE pk = 'a'",
+        f"DELETE FROM {hidden} WHERE id = 'a'",
+        f"DELETE FROM {hidden} WHERE pk = 1",
+        f"UPDATE {hidden} REMOVE pk WHERE pk = 'a'",
+    ):
+        assert send(caller, write, read).message.startswith("Read and write requests together")
+        assert bool(send(ROOT, write, read).code) == write.startswith("UPDATE")
+        for response in send(caller, write, write).members["Responses"]:
+            assert (list(response), response["Error"]["Code"]) == (["Error"], "AccessDenied")
+
+
+def test_policies_see_the_keys_that_a_statement_really_reads(world):
+    world.create(name := new_name(), "SS")
+    for each in ("ann", "bob"):
+        world.ok("PutItem", TableName=name, Item=key(each) | {"sk": {"S": "1"}})
+    no_scans = deny(Condition={"Bool": {"dynamodb:FullTableScan": "true"}})
+    caller = user(only("LeadingKeys", "ann*"), no_scans)
+
+    def select(who, where):
+        statement = f"SELECT pk FROM {name} WHERE {where} AND sk <> newest"
+        return world.call(who, "ExecuteStatement", {"Statement": statement})
+
+    fifty = ", ".join(f"'ann{n or ''}'" for n in range(50))
+    assert select(caller, f"pk IN [{fifty}]").members["Items"] == [key("ann")]
+    assert denial(select(caller, "pk IN ['ann', 'bob']"))
+    assert "explicit deny" in denial(select(caller, f"pk IN [{fifty}, 'ann50']"))
+    assert select(ROOT, f"pk IN [{fifty}, 'ann50']").members["Items"] == [key("ann")]
+
+    def check(first, second):
+        text = f"EXISTS(SELECT * FROM {name} WHERE pk = '{first}' AND pk = '{second}' AND sk = '1')"
+        request = {"TransactStatements": [{"Statement": text, **OLD_ITEM}]}
+        return world.call(caller, "ExecuteTransaction", request)
+
+    assert denial(check("bob", "ann"))
+    assert check("ann", "bob").code == "TransactionCanceledException"
+
+
 def test_a_refusal_is_the_same_whether_the_item_exists_and_reaches_no_partition(world, monkeypatch):
     world.create(name := new_name())
     world.ok("PutItem", TableName=name, Item=key("bob") | {"pay": {"N": "1"}})

@@ -17,7 +17,7 @@ PAGES_MAX = 1000
 
 
 class _KeyConditionRefused(Exception):
-    """A SELECT was refused because its alternatives overlap, or because its filter names a key attribute."""
+    """A SELECT was refused for overlapping alternatives, a key attribute in its filter, or an ordered scan."""
 
 
 def check_read(session: Session, read: Read) -> None:
@@ -86,9 +86,21 @@ def _may_be_refused(read: Read, message: str) -> bool:
         return False
     if message.startswith("Filter Expression can only contain non-primary key attributes"):
         return not attributes_of(read.filter).isdisjoint(read.index.keys)
+    if message.startswith("Must have at least one non-optional hash key condition"):
+        return not attributes_of(read.filter).isdisjoint(read.index.keys) or _is_no_range(read)
     return message.startswith("Overlapping conditions") and any(
         isinstance(each, Node) and _may_repeat_keys(each) for each in parts_of(where)
     )
+
+
+def _is_no_range(read: Read) -> bool:
+    """Return whether a SELECT negates its condition on the sort key, or has two. DynamoDB scans for that."""
+    for each in parts_of(read.keys):
+        if isinstance(each, Node) and each.name in ("AND", "NOT"):
+            on_sort_key = [attributes_of(term) == set(read.index.sort) for term in each.operands]
+            if sum(on_sort_key) >= (2 if each.name == "AND" else 1):
+                return True
+    return False
 
 
 def _may_repeat_keys(condition: Node) -> bool:

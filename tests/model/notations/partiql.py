@@ -114,6 +114,7 @@ class _StatementWriter(Writer):
                 require(not condition and write.returns == "NONE")
                 return f"INSERT INTO {table} VALUE {_map(write.item, self.value)}"
             case "ConditionCheck":
+                require(not write.returns_old_on_failure)  # EXISTS never returns the item
                 return f"EXISTS(SELECT * FROM {table}{self._where_key(write.item, condition)})"
             case "Update":
                 require(write.actions)

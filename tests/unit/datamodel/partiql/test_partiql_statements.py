@@ -160,7 +160,7 @@ def test_queries(condition, partitions, ranges, rest):
     assert " ".join(value["S"] for value in plan.partition_values) == partitions
     assert len(plan.ranges(300)) == ranges
     assert (None if plan.filter is None else rendered(plan.filter)) == rest
-    plan.check_no_overlap(300)
+    plan.check_reads(300)
     for descending in (False, True):
         bounds = sorted(plan.ranges(300, descending=descending))
         assert all(start < end for start, end in bounds)
@@ -182,7 +182,7 @@ def test_scans(condition):
 @pytest.mark.parametrize("condition", ["pk = 'a' AND sk IN (1, 2, 2)", "pk IN ('a', 'b', 'a')"])
 def test_a_key_that_is_listed_twice_overlaps(condition):
     with pytest.raises(ValidationError, match="Overlapping conditions"):
-        plan_keys(where(condition), SCHEMA).check_no_overlap(300)
+        plan_keys(where(condition), SCHEMA).check_reads(300)
 
 
 def test_too_many_reads():
@@ -191,11 +191,22 @@ def test_too_many_reads():
     for condition in (
         f"pk IN ({many}, 'x')",
         "pk IN ('a', 'b') AND sk IN (" + ",".join(map(str, range(26))) + ")",
-        "pk = 'a' AND " + " AND ".join(["(sk = 1 OR sk = 2)"] * 60),
-        "pk = 'a' AND " + " AND ".join(["(sk = x OR x = 2)"] * 60),
     ):
         with pytest.raises(ValidationError, match="Too many decomposed read operations"):
-            plan_keys(where(condition), SCHEMA)
+            plan_keys(where(condition), SCHEMA).check_reads(300)
+    with pytest.raises(ValidationError, match="Overlapping conditions"):
+        plan_keys(where("pk = 'a'" + " AND (sk = x OR x = 2)" * 60), SCHEMA).check_reads(300)
+    # Where the service scans, so many branches are no fault.
+    assert not plan_keys(where(f"pk IN ({many}) AND sk <> 1"), SCHEMA).is_scan
+    for condition in (
+        f"pk IN ({many}, 'x') AND sk <> 1",
+        f"pk IN ({many}, 'x') OR flag = 1",
+        "pk = 'a'" + " AND (sk = 1 OR sk = 2)" * 60,
+        f"pk IN ({many}) AND sk IN (1, 2, 3, 4, 5, 6) OR flag = 1",
+    ):
+        plan = plan_keys(tree := where(condition), SCHEMA)
+        plan.check_reads(300)
+        assert (plan.is_scan, plan.filter, plan.partition_values) == (True, tree, ())
     assert plan_keys(
         where("x = 1 AND sk IN (" + ",".join(map(str, range(99))) + ")"), SCHEMA
     ).is_scan

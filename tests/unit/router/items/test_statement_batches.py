@@ -148,6 +148,14 @@ def test_what_does_not_name_an_item_names_none_twice(hashed):
     assert codes(answer) == ["ResourceNotFound"] * 2
 
 
+def test_an_update_that_fails_on_its_item_uses_the_tables_capacity(hashed):
+    hashed.put({"pk": {"S": "large"}, "s": {"S": "x" * 2500}})
+    writes = hashed.services.tables.get("Things").usage.writes
+    before = writes.used
+    answer = batch(hashed, "UPDATE Things SET n = absent + 1 WHERE pk = 'large'")
+    assert (codes(answer), writes.used - before) == (["ValidationError"], 3.0)
+
+
 def test_capacity_is_summed_by_table():
     local = LocalIndex("by-n", "n", "N", "ALL")
     harness = Harness().add_table(table(sort="N", local_indexes=(local,)))

@@ -4,6 +4,8 @@ from itertools import permutations
 
 import pytest
 
+from catalog.cluster_version import SETTING, Version
+from catalog.rows import SettingRow
 from datamodel.items.local_indexes import LocalIndex
 from proto.wire.messages import Query, Unavailable, Write, WrongPartition
 from tests.unit.router.harness import Harness, table
@@ -218,11 +220,35 @@ def test_pages(sorted_table, tail, limit):
         page = run(sorted_table, statement, Limit=limit, **more)
         assert len(page["Items"]) <= limit
         found += page["Items"]
-        assert ("NextToken" in page) == ("LastEvaluatedKey" in page)
+        shows_key = len(page["Items"]) == limit if "sk IN" in tail else "NextToken" in page
+        assert ("LastEvaluatedKey" in page) == shows_key
         if "NextToken" not in page:
             break
         more = {"NextToken": page["NextToken"]}
     assert found == whole
+
+
+LISTED = "SELECT pk FROM Things WHERE pk IN ['c', 'a', 'b']"
+
+
+def rest_of(harness, token):
+    """The keys of `LISTED` from a token on, read one a page."""
+    page = run(harness, LISTED, Limit=1, NextToken=token)
+    found = "".join(item["pk"]["S"] for item in page["Items"])
+    return found + rest_of(harness, page["NextToken"]) if "NextToken" in page else found
+
+
+def test_a_read_keeps_its_order_when_the_cluster_version_rises(hashed):
+    """These tokens are also the samples of their formats. 1.0.0rc2 makes and reads the first."""
+    listed = "WzEsImY4ZTZmZWFkZTY0MWMxZjc1ZjU1NDBkNjYwYTdjNjY4Iix7InBrIjp7IlMiOiJjIn19XQ=="
+    ordered = "kwPZIGY4ZTZmZWFkZTY0MWMxZjc1ZjU1NDBkNjYwYTdjNjY4gaJwa4GhU6Fh"
+    first = run(hashed, LISTED, Limit=1)
+    assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "c"}}], listed)
+    assert rest_of(hashed, ordered) == "bc", "another router may know the version sooner"
+    hashed.catalog.change([SettingRow(SETTING, {"value": int(Version.HIDDEN_KEYS)}, 1)])
+    first = run(hashed, LISTED, Limit=1)
+    assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "a"}}], ordered)
+    assert (rest_of(hashed, listed), rest_of(hashed, ordered)) == ("ab", "bc")
 
 
 def test_a_whole_key_needs_no_second_page(sorted_table):
@@ -449,7 +475,7 @@ MANDATORY = "Where clause does not contain a mandatory equality on all key attri
         (
             "SELECT * FROM Things WHERE pk.x = 1",
             "Key attributes must be scalars; list random access '[]' and map lookup '.' "
-            "are not allowed: Key: pk",
+            "are not allowed: Key pk",
         ),
     ],
 )
