@@ -505,13 +505,24 @@ def check_condition(
     return tree, checker.usage()
 
 
-def check_tree(tree: ConditionTree) -> None:
+def check_tree(tree: ConditionTree) -> Usage:
     """Check a condition that has its values in it (Literals) and need not be one that an expression could say.
 
     Raises:
         ValidationError: The first error, as of a ConditionExpression.
     """
-    _Checker("ConditionExpression", {}).condition(tree)
+    checker = _Checker("ConditionExpression", {})
+    checker.condition(tree)
+    return checker.usage()
+
+
+def check_function(function: Function) -> None:
+    """Check the number and types of an update function's operands, which have their values in them.
+
+    Raises:
+        ValidationError: The first error, as of an UpdateExpression.
+    """
+    _Checker("UpdateExpression", {}).check_function(function)
 
 
 def check_update(

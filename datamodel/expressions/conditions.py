@@ -360,7 +360,13 @@ def _parse(kind: str, text: str, names: Mapping[str, str]) -> Condition:
     return Condition(*check_condition(kind, parse_condition_text(kind, text), names))
 
 
+def _parse_of_statement(kind: str, text: str, names: Mapping[str, str]) -> Condition:
+    parsed = parse_condition_text(kind, text, of_statement=True)
+    return Condition(*check_condition(kind, parsed, names))
+
+
 _cache = ParseCache(_parse)
+_cache_of_statements = ParseCache(_parse_of_statement)
 
 
 def parse_condition(
@@ -380,3 +386,8 @@ def parse_condition(
         ValidationError: With the service's text.
     """
     return _cache.get(kind, text, names)
+
+
+def parse_statement_condition(text: str, names: Mapping[str, str] | None, kind: str) -> Condition:
+    """Parse the condition of a PartiQL statement, which may have any length. See `parse_condition`."""
+    return _cache_of_statements.get(kind, text, names)

@@ -26,7 +26,7 @@ import msgspec
 
 from datamodel.errors import ValidationError
 from datamodel.expressions.checker import Usage
-from datamodel.expressions.conditions import Condition, parse_condition
+from datamodel.expressions.conditions import Condition, parse_condition, parse_statement_condition
 from datamodel.expressions.digests import DIGEST_TEXT, HAS_DIGEST
 from datamodel.expressions.operands import Values
 from datamodel.expressions.parse_cache import ParseCache
@@ -54,6 +54,7 @@ from datamodel.expressions.updates import (
     parse_statement_update,
     parse_update,
 )
+from datamodel.limits import EXPRESSION_SIZE_BYTES_MAX
 
 _MARK: Final = "\x00"
 TYPE_MISMATCH: Final = "Type mismatch for attribute to update"
@@ -92,7 +93,7 @@ def update_text(actions: Sequence[LegacyAction]) -> str:
 def read_condition(
     text: str, names: Mapping[str, str] | None, kind: str = "ConditionExpression"
 ) -> Condition:
-    """The condition in an expression that a router has checked, in `condition_text`, or in `DIGEST_TEXT`.
+    """The condition in a text that a router has checked or written, in `condition_text`, or in `DIGEST_TEXT`.
 
     Args:
         text: One of these texts.
@@ -103,6 +104,8 @@ def read_condition(
         return _conditions.get(kind, text, None)
     if text == DIGEST_TEXT:
         return HAS_DIGEST
+    if len(text) > EXPRESSION_SIZE_BYTES_MAX:
+        return parse_statement_condition(text, names, kind)
     return parse_condition(text, names, kind)
 
 
@@ -110,7 +113,7 @@ def read_update(text: str, names: Mapping[str, str] | None) -> Update:
     """The update in an expression that a router has checked, in `update_text`, or of a PartiQL statement."""
     if text.startswith(_MARK):
         return _updates.get("AttributeUpdates", text, None)
-    if text.startswith(STATEMENT_MARK):
+    if text.startswith(STATEMENT_MARK) or len(text) > EXPRESSION_SIZE_BYTES_MAX:
         return parse_statement_update(text, names or {})
     return parse_update(text, names)
 

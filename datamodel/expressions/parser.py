@@ -43,7 +43,7 @@ from datamodel.expressions.tokens import TokenType, syntax_error, tokenise
 from datamodel.limits import EXPRESSION_SIZE_BYTES_MAX
 
 _COMPARATORS: Final = frozenset(("=", "<>", "<", "<=", ">", ">="))
-_LIST_INDEX_MAX: Final = 2**31 - 1
+LIST_INDEX_MAX: Final = 2**31 - 1
 _TELLS_SIZE: Final = frozenset(("ConditionExpression", "FilterExpression"))
 
 CONDITION_FUNCTIONS: Final = frozenset(
@@ -129,17 +129,21 @@ class OperandParenthesis:
 OPERAND_PARENTHESIS: Final = OperandParenthesis()
 
 
+def check_size(kind: str, text: str) -> None:
+    """Refuse an expression that is longer than a client may send. What PartiQL is translated to may be longer."""
+    size = len(text) if text.isascii() else len(text.encode())
+    if size > EXPRESSION_SIZE_BYTES_MAX:
+        # The service's error includes the size for some request members only.
+        told = f" expression size: {size}" if kind in _TELLS_SIZE else ""
+        raise ValidationError(
+            f"Invalid {kind}: Expression size has exceeded the maximum allowed size;{told}"
+        )
+
+
 class Parser:
     """Reads one expression, or a part of one, from its tokens; the parts common to all kinds and conditions."""
 
     def __init__(self, kind: str, text: str) -> None:
-        size = len(text) if text.isascii() else len(text.encode())
-        if size > EXPRESSION_SIZE_BYTES_MAX:
-            # The service's error includes the size for some request members only.
-            told = f" expression size: {size}" if kind in _TELLS_SIZE else ""
-            raise ValidationError(
-                f"Invalid {kind}: Expression size has exceeded the maximum allowed size;{told}"
-            )
         self.kind = kind
         self.text = text
         self.tokens = tokenise(text)
@@ -215,7 +219,7 @@ class Parser:
                     self.fail()
                 self.index += 1
                 # Ten digits may be too large; the text of more must not even become a number.
-                if len(token.text) > 10 or int(token.text) > _LIST_INDEX_MAX:
+                if len(token.text) > 10 or int(token.text) > LIST_INDEX_MAX:
                     self.fault(
                         token.start,
                         f"List index is not within the allowable range; index: [{token.text}]",
@@ -437,16 +441,19 @@ class Parser:
         return tuple(paths)
 
 
-def parse_condition_text(kind: str, text: str) -> ParsedExpression:
+def parse_condition_text(kind: str, text: str, of_statement: bool = False) -> ParsedExpression:
     """Parse a condition, filter or key condition.
 
     Args:
         kind: Name of the request member, for errors.
         text: The expression.
+        of_statement: Whether a PartiQL statement became this text, so that it may have any length.
 
     Raises:
         ValidationError: Empty, too long, malformed, or redundant parentheses.
     """
+    if not of_statement:
+        check_size(kind, text)
     parser = Parser(kind, text)
     parser.result.condition = parser.condition()
     return parser.result
@@ -454,6 +461,7 @@ def parse_condition_text(kind: str, text: str) -> ParsedExpression:
 
 def parse_projection_text(kind: str, text: str) -> ParsedExpression:
     """Parse a projection expression. Arguments and errors are those of `parse_condition_text`."""
+    check_size(kind, text)
     parser = Parser(kind, text)
     parser.result.paths = parser.projection()
     return parser.result

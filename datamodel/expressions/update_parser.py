@@ -20,6 +20,7 @@ from datamodel.expressions.parser import (
     OperandParenthesis,
     ParsedExpression,
     Parser,
+    check_size,
 )
 from datamodel.expressions.syntax_tree import (
     Action,
@@ -199,8 +200,11 @@ def parse_update_text(kind: str, text: str, of_statement: bool = False) -> Parse
     Args:
         kind: Name of the request member.
         text: The expression.
-        of_statement: Whether a PartiQL statement became this text, so that arithmetic may be an operand.
+        of_statement: Whether a PartiQL statement became this text, so that it may have any length, and
+            arithmetic may be an operand.
     """
+    if not of_statement:
+        check_size(kind, text)
     parser = (_StatementUpdateParser if of_statement else _UpdateParser)(kind, text)
     parser.result.actions = parser.update()
     return parser.result

@@ -533,5 +533,5 @@ def parse_update(text: str, names: Mapping[str, str] | None) -> Update:
 
 
 def parse_statement_update(text: str, names: Mapping[str, str]) -> Update:
-    """Parse an update that begins with `STATEMENT_MARK`, which no client can send. See `parse_update`."""
+    """Parse a PartiQL update, which may be long or begin with `STATEMENT_MARK`. See `parse_update`."""
     return _cache_of_statements.get("UpdateExpression", text, names)

@@ -1,7 +1,7 @@
 """PartiQL as the service speaks it: the text of a statement to a plan of reads or of one write, all pure.
 
 Text goes through `tokens` and `parser` (to `syntax`); `values` makes attribute values of literals and
-parameters, `conditions` makes the condition trees of `datamodel.expressions` of WHERE clauses, and `statements`
+parameters, `operands` and `conditions` make the trees of `datamodel.expressions`, and `statements`
 puts it together: what one request with these parameters asks for, checked as far as that goes without the
 table. With the table's key, `key_conditions` checks what a SELECT says of key attributes, and `key_plan` finds
 the ranges of keys that it has to read. `rendering` writes trees as expression text, which is what storage nodes

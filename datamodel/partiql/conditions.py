@@ -1,10 +1,10 @@
-"""Translates WHERE clauses and paths to the trees of `datamodel.expressions`.
+"""Translates WHERE clauses to the trees of `datamodel.expressions`.
 
 IS MISSING becomes attribute_not_exists, and IS with a type's name becomes attribute_type. Unlike in expressions,
 function names may have any letter case, and a condition may be an operand (`truths`).
 """
 
-from typing import Final, cast
+from typing import Final, NoReturn, cast
 
 from datamodel.errors import ValidationError
 from datamodel.expressions.parser import CONDITION_FUNCTIONS
@@ -23,26 +23,35 @@ from datamodel.expressions.syntax_tree import (
     Path,
 )
 from datamodel.items.attribute_values import AttributeValue
+from datamodel.limits import EXPRESSION_OPERATORS_MAX
+from datamodel.partiql.operands import (
+    TOO_MANY_OPERATORS,
+    OperandReader,
+    path_of,
+    unrecognised,
+    unsupported,
+)
 from datamodel.partiql.syntax import (
-    DeleteStatement,
+    BagLiteral,
     Expression,
     FunctionCall,
-    InsertStatement,
     ListLiteral,
     Name,
     Operation,
     Parameter,
     PathExpression,
     Scalar,
-    SelectStatement,
-    UpdateStatement,
-    Wildcard,
 )
+from datamodel.partiql.truths import ALWAYS
 from datamodel.partiql.values import Parameters, is_value, value_of
 
+NO_BOOLEAN: Final = "WHERE clause must contain an expression that resolves to a boolean"
+_NO_TERM: Final = "The arguments to AND/OR must be Expressions"
+_NO_NEGATED: Final = "The argument to NOT must be a Type or Expression"
 _FUNCTIONS: Final = CONDITION_FUNCTIONS | {"size"}
 _TRUE: Final = Literal({"BOOL": True})
 _COMPARISONS: Final = frozenset(("=", "<>", "<", "<=", ">", ">="))
+_TESTS: Final = _COMPARISONS | {"and", "or", "not", "is", "in", "between"}
 # Types of IS, and the attribute types that they mean.
 _TYPES: Final = {
     "missing": "",
@@ -70,53 +79,6 @@ _OTHER_TYPES: Final = {
     "character varying": "CharacterVarying",
     "double precision": "DoublePrecision",
 }
-# What errors call an expression that cannot stand where it stands.
-_OPERATION_NAMES: Final = {
-    "and": "And",
-    "or": "Or",
-    "not": "Not",
-    "pos": "Pos",
-    "neg": "Neg",
-    "+": "Plus",
-    "-": "Minus",
-    "*": "Times",
-    "/": "Divide",
-    "%": "Modulo",
-    "||": "Concat",
-    "=": "Eq",
-    "<>": "Ne",
-    "<": "Lt",
-    "<=": "Lte",
-    ">": "Gt",
-    ">=": "Gte",
-    "is": "IsType",
-    "in": "InCollection",
-    "between": "Between",
-    "like": "Like",
-    "union": "Union",
-    "except": "Except",
-    "intersect": "Intersect",
-}
-
-
-def unsupported(expression: Expression) -> ValidationError:
-    """Return the error for a well-formed expression that the service does not support."""
-    match expression:
-        case Operation():
-            name = _OPERATION_NAMES[expression.operator]
-        case Name():
-            name = "Id"
-        case Scalar():
-            name = "Missing" if expression.kind == "MISSING" else "Lit"
-        case PathExpression():
-            name = "Path"
-        case SelectStatement():
-            name = "Select"
-        case InsertStatement() | UpdateStatement() | DeleteStatement():
-            name = "Dml"
-        case _:
-            name = type(expression).__name__.removesuffix("Literal")
-    return ValidationError(f"Unsupported operation: {name}")
 
 
 def _unsupported_here(expression: Expression) -> ValidationError:
@@ -133,46 +95,13 @@ def _unsupported_here(expression: Expression) -> ValidationError:
     return ValidationError(f"Unsupported operator in Condition Expression. Operator: {operator}")
 
 
-def unrecognised(call: FunctionCall) -> ValidationError:
-    """Return the error for a function that is unknown, or not allowed in this place."""
-    return ValidationError(f"Unrecognized function: {call.name} at {call.at}")
+class _Reader(OperandReader):
+    def operator(self, expression: Expression) -> NoReturn:
+        raise _unsupported_here(expression)
 
-
-# --- paths -------------------------------------------------------------------------------------------------
-
-
-def path_of(expression: Expression) -> Path:
-    """Convert an expression to a document path.
-
-    Raises:
-        ValidationError: It is not a path.
-    """
-    if isinstance(expression, Name):
-        return Path((_named(expression.text),))
-    if not isinstance(expression, PathExpression) or not isinstance(expression.root, Name):
-        raise ValidationError(f"Unexpected path component at {expression.at}")
-    elements: list[str | int] = [_named(expression.root.text)]
-    for step in expression.steps:
-        if isinstance(step, str):
-            elements.append(_named(step))
-        elif isinstance(step, Scalar) and step.kind == "N" and step.text.isdecimal():
-            # Ten digits are more than any index has; the text of more must not even become a number.
-            elements.append(int(step.text.lstrip("0")[:11] or 0))
-        elif isinstance(step, Scalar) and step.kind == "S":
-            elements.append(_named(step.text))
-        else:
-            at = step.at if isinstance(step, Wildcard) else expression.at
-            raise ValidationError(f"Unexpected path component at {at}")
-    return Path(tuple(elements))
-
-
-def _named(text: str) -> str:
-    if not text:
-        raise ValidationError("Path component cannot be an empty string")
-    return text
-
-
-# --- conditions --------------------------------------------------------------------------------------------
+    def check_name(self, call: FunctionCall) -> None:
+        if call.name not in _FUNCTIONS:
+            raise unrecognised(call)
 
 
 def condition_of(expression: Expression, parameters: Parameters) -> ConditionTree:
@@ -181,49 +110,59 @@ def condition_of(expression: Expression, parameters: Parameters) -> ConditionTre
     Operands are not checked for their number and types here; see `statements.checked_condition`.
 
     Raises:
-        ValidationError: The service has no such condition.
+        ValidationError: The service has no such condition, or it has too many operators.
     """
+    reader = _Reader(parameters)
+    tree = _condition(expression, reader, 0, NO_BOOLEAN)
+    if reader.operators > EXPRESSION_OPERATORS_MAX:
+        raise ValidationError(TOO_MANY_OPERATORS)
+    return tree
+
+
+def _condition(expression: Expression, reader: _Reader, depth: int, if_path: str) -> ConditionTree:
+    """Read a condition that is inside `depth` operators. `if_path` is the error for a path in its place."""
     if isinstance(expression, FunctionCall):
-        return _function(expression, parameters)
+        return cast("Function", reader.operand(expression, depth))
+    if isinstance(expression, (Name, PathExpression)):
+        raise ValidationError(if_path)
     if not isinstance(expression, Operation):
         raise _unsupported_here(expression)
-    operands = expression.operands
+    reader.count()
+    if depth > EXPRESSION_OPERATORS_MAX:
+        return ALWAYS  # stands in until the number of operators is refused
+    operands, depth = expression.operands, depth + 1
     match expression.operator:
         case "and" | "or" as operator:
-            terms = tuple([condition_of(operand, parameters) for operand in operands])
-            return And(terms) if operator == "and" else Or(terms)
+            reader.operators += len(operands) - 2
+            terms = []
+            for operand in operands:
+                terms.append(_condition(operand, reader, depth, _NO_TERM))  # noqa: PERF401  one stack frame less per level
+            return And(tuple(terms)) if operator == "and" else Or(tuple(terms))
         case "not":
-            return Not(condition_of(operands[0], parameters))
+            return Not(_condition(operands[0], reader, depth, _NO_NEGATED))
         case "is":
             return _type_test(operands[0], expression.type_name)
         case "in":
-            return _membership(operands[0], operands[1], parameters)
+            return _membership(operands[0], operands[1], reader, depth)
         case "between":
-            value, low, high = (_operand(operand, parameters) for operand in operands)
-            return Between(value, low, high)
+            return Between(*[reader.operand(operand, depth) for operand in operands])
+        case "=" | "<>" as operator if any(map(_is_test, operands)):
+            test, other = operands if _is_test(operands[0]) else operands[::-1]
+            tree = _condition(test, reader, depth, if_path)
+            truth = reader.operand(other, depth)
+            if not isinstance(truth, Literal) or "BOOL" not in truth.value:
+                raise unsupported(test)
+            return tree if truth.value["BOOL"] == (operator == "=") else Not(tree)
         case operator if operator in _COMPARISONS:
-            left, right = _operand(operands[0], parameters), _operand(operands[1], parameters)
+            left, right = reader.operand(operands[0], depth), reader.operand(operands[1], depth)
             return Comparison(cast("ComparisonOperator", operator), left, right)
         case _:
             raise _unsupported_here(expression)
 
 
-def _operand(expression: Expression, parameters: Parameters) -> Operand:
-    if is_value(expression):
-        return Literal(value_of(expression, parameters))
-    if isinstance(expression, (Name, PathExpression)):
-        return path_of(expression)
-    if isinstance(expression, FunctionCall):
-        return _function(expression, parameters)
-    raise _unsupported_here(expression)
-
-
-def _function(call: FunctionCall, parameters: Parameters) -> Function:
-    if call.name not in _FUNCTIONS:
-        raise unrecognised(call)
-    return Function(
-        call.name, tuple([_operand(argument, parameters) for argument in call.arguments])
-    )
+def _is_test(expression: Expression) -> bool:
+    """Whether an expression is an operator that gives a truth, as the left side of `(n = 1) = true` is."""
+    return isinstance(expression, Operation) and expression.operator in _TESTS
 
 
 def _type_test(operand: Expression, type_name: str) -> ConditionTree:
@@ -232,6 +171,7 @@ def _type_test(operand: Expression, type_name: str) -> ConditionTree:
         raise ValidationError(
             "The left hand side argument to IS must be a Variable Reference, Literal, or Path"
         )
+    subject = value_of(operand, ()) if is_literal else path_of(operand)
     kind = _TYPES.get(type_name)
     if kind is None:
         name = _OTHER_TYPES.get(type_name, type_name.capitalize())
@@ -239,21 +179,20 @@ def _type_test(operand: Expression, type_name: str) -> ConditionTree:
             f"Unsupported data type for IS operator: {name}Type. Supported data types are "
             f"[MISSING, NULL, BOOLEAN, BLOB, STRING, NUMERIC, STRUCT, TUPLE, LIST] at {operand.at}"
         )
-    if is_literal:
-        return Comparison("=", Literal({"BOOL": kind in value_of(operand, ())}), _TRUE)
-    path = path_of(operand)
+    if not isinstance(subject, Path):
+        return Comparison("=", Literal({"BOOL": kind in subject}), _TRUE)
     if not kind:
-        return Function("attribute_not_exists", (path,))
-    return Function("attribute_type", (path, Literal({"S": kind})))
+        return Function("attribute_not_exists", (subject,))
+    return Function("attribute_type", (subject, Literal({"S": kind})))
 
 
-def _membership(operand: Expression, candidates: Expression, parameters: Parameters) -> In:
-    left = _operand(operand, parameters)
+def _membership(operand: Expression, candidates: Expression, reader: _Reader, depth: int) -> In:
+    left = reader.operand(operand, depth)
     found: tuple[Operand, ...] = ()
-    if isinstance(candidates, ListLiteral):
-        found = tuple([_operand(candidate, parameters) for candidate in candidates.elements])
+    if isinstance(candidates, ListLiteral | BagLiteral):
+        found = tuple([reader.operand(candidate, depth) for candidate in candidates.elements])
     elif isinstance(candidates, Parameter):
-        value: AttributeValue = value_of(candidates, parameters)
+        value: AttributeValue = value_of(candidates, reader.parameters)
         found = tuple([Literal(element) for element in value.get("L", (value,))])
     if not found:
         raise ValidationError(

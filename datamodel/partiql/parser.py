@@ -14,13 +14,13 @@ A statement is an expression like any other here, and so `x` is well formed: wha
 is refused later, in other words. A syntax error says what was expected where the text could not go on; the
 service's parser works in the same order, and its words are the ones to repeat.
 
-What nests (parentheses, literals, calls, NOT, statements in statements) is bounded by `NESTING_MAX`, so no text
-can exhaust the stack.
+Nothing here recurses, so no text can exhaust the stack. A rule that needs an inner expression is a generator: it
+yields the precedence above which operators belong to that expression, and `_Parser.statement` sends it the tree.
 """
 
-from collections.abc import Callable
+from collections.abc import Generator
 from functools import lru_cache
-from typing import Final, NoReturn
+from typing import Final, NoReturn, TypeAlias, TypeVar
 
 from datamodel.partiql.syntax import (
     Assignment,
@@ -46,8 +46,8 @@ from datamodel.partiql.syntax import (
 )
 from datamodel.partiql.tokens import Token, TokenType, not_well_formed, tokenise
 
-NESTING_MAX: Final = 64
-"""Maximum levels of nesting in a statement. Attribute values have at most 32."""
+NESTING_MAX: Final = 2048
+"""Maximum levels of nesting in a statement. The service begins to fail at about 2,000."""
 
 STATEMENTS_REMEMBERED_MAX: Final = 512
 """Maximum cached parsed statements. The least recently used one is evicted first."""
@@ -111,6 +111,28 @@ _SCALARS: Final = {
     TokenType.NULL: "NULL",
     TokenType.MISSING: "MISSING",
 }
+_NAMES: Final = (TokenType.IDENTIFIER, TokenType.QUOTED)
+_ATOMS: Final = (*_NAMES, TokenType.PARAMETER, *_SCALARS)
+_OPERATORS: Final = (TokenType.OPERATOR, TokenType.STAR)
+_SUFFIXES: Final = (TokenType.DOT, TokenType.LEFT_BRACKET, TokenType.LEFT_PAREN)
+"""What makes a path or a call of the token before it."""
+_ANY: Final = 0
+"""The precedence below that of all operators."""
+
+_T = TypeVar("_T")
+_Rule: TypeAlias = Generator[int, Expression, _T]
+
+
+def _signed(operand: Expression, sign: Token) -> Expression:
+    """Apply a sign. It becomes part of a number, whose position stays that of its digits."""
+    if not isinstance(operand, Scalar) or operand.kind != "N":
+        return Operation("pos" if sign.text == "+" else "neg", (operand,), sign.at)
+    if sign.text == "+" or not operand.text.strip("0"):
+        return operand
+    digits = operand.text.removeprefix("-")
+    # A second minus does not undo the negative zero that the service refuses.
+    is_zero = not digits.lower().partition("e")[0].strip("0.")
+    return Scalar("N", "-" + digits if is_zero or digits == operand.text else digits, operand.at)
 
 
 def _terms(expression: Expression, operator: str) -> tuple[Expression, ...]:
@@ -124,7 +146,6 @@ class _Parser:
     def __init__(self, text: str) -> None:
         self.tokens = tokenise(text)
         self.index = 0
-        self.depth = 0
         self.parameters = 0
 
     # --- tokens
@@ -171,45 +192,80 @@ class _Parser:
     # --- expressions
 
     def statement(self) -> Expression:
-        expression = self.expression()
+        rules = [self.expression(_ANY)]
+        inner: Expression | None = None
+        while rules:
+            try:
+                precedence = next(rules[-1]) if inner is None else rules[-1].send(inner)
+            except StopIteration as end:
+                rules.pop()
+                inner = end.value
+                continue
+            inner = self.lone_atom(precedence)
+            if inner is None:
+                if len(rules) == NESTING_MAX:
+                    self.fail("Nesting is too deep")
+                rules.append(self.expression(precedence))
         self.take(TokenType.SEMICOLON)
         if self.token.type is not TokenType.END:
             self.fail("Unexpected token after expression")
-        return expression
+        assert inner is not None
+        return inner
 
-    def expression(self, precedence: int = 0) -> Expression:
+    def binding(self, token: Token) -> int:
+        """The precedence of a token that follows an operand; `_ANY` if it is no infix operator."""
+        if token.type not in _OPERATORS or token.text == "not":
+            return _ANY
+        return _PRECEDENCE.get(token.text, _ANY)
+
+    def lone_atom(self, precedence: int) -> Expression | None:
+        """Reads an expression if it is one token. Most are, and this spares them a generator."""
+        if self.token.type not in _ATOMS:
+            return None
+        following = self.tokens[self.index + 1]
+        if following.type in _SUFFIXES or self.binding(following) > precedence:
+            return None
+        return self.atom()
+
+    def atom(self) -> Expression:
+        token = self.next()
+        if token.type is TokenType.PARAMETER:
+            self.parameters += 1
+            return Parameter(self.parameters - 1, token.at)
+        if token.type in _NAMES:
+            return Name(token.text, token.at)
+        return Scalar(_SCALARS[token.type], token.text, token.at)  # type: ignore[arg-type]
+
+    def expression(self, precedence: int) -> _Rule[Expression]:
         """Reads as much as operators of a higher precedence hold together."""
-        self.depth += 1
-        if self.depth > NESTING_MAX:
-            self.fail("Nesting is too deep")
-        left = self.unary()
-        while True:
-            token = self.token
-            if token.type not in (TokenType.OPERATOR, TokenType.STAR):
-                break
-            binding = _PRECEDENCE.get(token.text, 0)
-            if token.text == "not" or binding <= precedence:
-                break
-            left = self.infix(left, token, binding)
-        self.depth -= 1
+        signs = []
+        while self.token.type is TokenType.OPERATOR and self.token.text in ("+", "-"):
+            signs.append(self.next())
+        left = yield from self.term()
+        if self.token.type in _SUFFIXES:
+            left = yield from self.steps(left)
+        for sign in reversed(signs):
+            left = _signed(left, sign)
+        while (binding := self.binding(self.token)) > precedence:
+            left = yield from self.infix(left, self.token, binding)
         return left
 
-    def infix(self, left: Expression, token: Token, binding: int) -> Expression:
+    def infix(self, left: Expression, token: Token, binding: int) -> _Rule[Expression]:
         operator = _NEGATED.get(token.text, token.text)
         operation: Expression
         if operator == "is":
             self.index += 1
-            operation = Operation("is", (left,), token.at, self.type_name())
+            operation = Operation("is", (left,), token.at, (yield from self.type_name()))
         elif operator == "in" and self.opens_list(self.index + 1):
             self.index += 2
-            elements = self.comma_list(self.expression)
+            elements = yield from self.comma_list()
             self.expect(TokenType.RIGHT_PAREN)
             operation = Operation("in", (left, ListLiteral(elements, token.at)), token.at)
         else:
             if self.tokens[self.index + 1].type in (TokenType.END, TokenType.SEMICOLON):
                 self.fail("Missing right-hand side expression of infix operator")
             self.index += 1
-            right = self.expression(binding)
+            right = yield binding
             operands: tuple[Expression, ...] = (left, right)
             if operator == "between":
                 word = self.next()
@@ -217,9 +273,9 @@ class _Parser:
                     self.fail("Expected AND keyword")
                 if self.token.type is TokenType.END:
                     self.fail("Expected expression after AND")
-                operands = (*operands, self.expression(binding))
+                operands = (*operands, (yield binding))
             elif operator == "like" and self.take_keyword("escape"):
-                operands = (*operands, self.expression(binding))
+                operands = (*operands, (yield binding))
             elif operator in ("and", "or"):
                 first = _terms(left, operator)
                 at = token.at if len(first) == 1 else left.at
@@ -235,7 +291,7 @@ class _Parser:
         inner = self.tokens[index + 1]
         return not (inner.type is TokenType.KEYWORD and inner.text in ("select", "values"))
 
-    def type_name(self) -> str:
+    def type_name(self) -> _Rule[str]:
         token = self.token
         if token.text not in _TYPE_NAMES or token.type not in (
             TokenType.KEYWORD,
@@ -245,48 +301,26 @@ class _Parser:
             self.fail("Expected type name")
         self.index += 1
         if self.take(TokenType.LEFT_PAREN):
-            self.comma_list(self.expression)
+            yield from self.comma_list()
             self.expect(TokenType.RIGHT_PAREN)
         return token.text
 
-    def unary(self) -> Expression:
-        token = self.token
-        if token.type is not TokenType.OPERATOR or token.text not in ("+", "-", "not"):
-            return self.path_term()
-        self.index += 1
-        if token.text == "not":
-            return Operation("not", (self.expression(_PRECEDENCE["not"]),), token.at)
-        self.depth += 1
-        if self.depth > NESTING_MAX:
-            self.fail("Nesting is too deep")
-        operand = self.unary()
-        self.depth -= 1
-        if isinstance(operand, Scalar) and operand.kind == "N":
-            text = operand.text
-            if token.text == "-":
-                text = text[1:] if text.startswith("-") else "-" + text
-            return Scalar("N", text, token.at)
-        return Operation("pos" if token.text == "+" else "neg", (operand,), token.at)
-
-    def path_term(self) -> Expression:
-        return self.steps(self.term())
-
-    def simple_path(self) -> Expression:
+    def simple_path(self) -> _Rule[Expression]:
         """Reads a path of names and literal indexes: what can be changed, or is a table."""
         token = self.token
-        if token.type not in (TokenType.IDENTIFIER, TokenType.QUOTED):
+        if token.type not in _NAMES:
             self.fail("Expected identifier for simple path")
         self.index += 1
-        return self.steps(Name(token.text, token.at), simple=True)
+        return (yield from self.steps(Name(token.text, token.at), simple=True))
 
-    def steps(self, root: Expression, *, simple: bool = False) -> Expression:
+    def steps(self, root: Expression, *, simple: bool = False) -> _Rule[Expression]:
         steps: list[Step] = []
         while True:
             token = self.token
             if token.type is TokenType.DOT:
                 self.index += 1
                 token = self.token
-                if token.type in (TokenType.IDENTIFIER, TokenType.QUOTED):
+                if token.type in _NAMES:
                     steps.append(token.text)
                 elif token.type is TokenType.STAR:
                     if simple:
@@ -297,77 +331,74 @@ class _Parser:
                 self.index += 1
             elif token.type is TokenType.LEFT_BRACKET:
                 self.index += 1
-                if self.token.type is TokenType.STAR:
-                    steps.append(Wildcard(self.next().at))
-                else:
-                    step = self.expression()
-                    if simple and not isinstance(step, Scalar):
-                        self.fail("Invalid path component for simple path")
-                    # In a tree a str is a name after a dot; what is in brackets stays an expression.
-                    steps.append(step)
+                is_star = self.token.type is TokenType.STAR
+                step = Wildcard(self.next().at) if is_star else (yield _ANY)
                 self.expect(TokenType.RIGHT_BRACKET)
+                if simple and not isinstance(step, Scalar | Name):
+                    self.fail("Invalid path component for simple path")
+                # In a tree a str is a name after a dot; what is in brackets stays an expression.
+                steps.append(step)
             elif steps:
                 return PathExpression(root, tuple(steps), root.at)
             else:
                 return root
 
-    def term(self) -> Expression:
+    def term(self) -> _Rule[Expression]:
         token = self.token
-        scalar = _SCALARS.get(token.type)
-        if scalar is not None:
-            self.index += 1
-            return Scalar(scalar, token.text, token.at)  # type: ignore[arg-type]
+        if token.type in _ATOMS:
+            atom = self.atom()
+            is_call = token.type in _NAMES and self.take(TokenType.LEFT_PAREN)
+            return (yield from self.call(token)) if is_call else atom
         match token.type:
-            case TokenType.IDENTIFIER | TokenType.QUOTED:
-                self.index += 1
-                if self.take(TokenType.LEFT_PAREN):
-                    return self.call(token)
-                return Name(token.text, token.at)
-            case TokenType.PARAMETER:
-                self.index += 1
-                self.parameters += 1
-                return Parameter(self.parameters - 1, token.at)
             case TokenType.KEYWORD:
-                return self.keyword_term(token)
+                return (yield from self.keyword_term(token))
             case TokenType.LEFT_PAREN:
                 self.index += 1
-                elements = self.comma_list(self.expression)
+                elements = yield from self.comma_list()
                 self.expect(TokenType.RIGHT_PAREN)
                 return elements[0] if len(elements) == 1 else ListLiteral(elements, token.at)
             case TokenType.LEFT_BRACKET:
-                return ListLiteral(self.literal_elements(TokenType.RIGHT_BRACKET), token.at)
+                return ListLiteral(
+                    (yield from self.literal_elements(TokenType.RIGHT_BRACKET)), token.at
+                )
             case TokenType.LEFT_BAG:
-                return BagLiteral(self.literal_elements(TokenType.RIGHT_BAG), token.at)
+                return BagLiteral((yield from self.literal_elements(TokenType.RIGHT_BAG)), token.at)
             case TokenType.LEFT_CURLY:
-                return self.struct(token)
+                return (yield from self.struct(token))
+            case TokenType.OPERATOR if token.text == "not":
+                self.index += 1
+                return Operation("not", ((yield _PRECEDENCE["not"]),), token.at)
             case TokenType.OPERATOR:
+                self.index += 1
+                if token.text == "@" and self.token.type in _NAMES:
+                    return self.atom()
                 return self.fail("Unexpected operator")
             case _:
                 return self.fail("Unexpected term")
 
-    def literal_elements(self, end: TokenType) -> tuple[Expression, ...]:
+    def literal_elements(self, end: TokenType) -> _Rule[tuple[Expression, ...]]:
         self.index += 1
         if self.take(end):
             return ()
-        elements = self.comma_list(self.expression)
+        elements = yield from self.comma_list()
         self.expect(end)
         return elements
 
-    def struct(self, token: Token) -> Expression:
+    def struct(self, token: Token) -> _Rule[Expression]:
         self.index += 1
         if self.take(TokenType.RIGHT_CURLY):
             return StructLiteral((), token.at)
         fields: list[tuple[Expression, Expression]] = []
         while True:
-            key = self.expression()
+            key = yield _ANY
             self.expect(TokenType.COLON)
-            fields.append((key, self.expression()))
+            fields.append((key, (yield _ANY)))
             if not self.take(TokenType.COMMA):
                 break
         self.expect(TokenType.RIGHT_CURLY)
         return StructLiteral(tuple(fields), token.at)
 
-    def call(self, name: Token) -> Expression:
+    def call(self, name: Token) -> _Rule[Expression]:
         """Reads the arguments of a call; the parenthesis has been read."""
         if self.take(TokenType.RIGHT_PAREN):
             return FunctionCall(name.text.lower(), (), name.at)
@@ -378,64 +409,64 @@ class _Parser:
             arguments: tuple[Expression, ...] = ()
         else:
             self.take_keyword("distinct", "all")
-            arguments = self.comma_list(self.expression)
+            arguments = yield from self.comma_list()
         self.expect(TokenType.RIGHT_PAREN)
         return FunctionCall(name.text.lower(), arguments, name.at)
 
-    def comma_list(self, item: Callable[[], Expression]) -> tuple[Expression, ...]:
-        items = [item()]
+    def comma_list(self) -> _Rule[tuple[Expression, ...]]:
+        items = [(yield _ANY)]
         while self.take(TokenType.COMMA):
-            items.append(item())
+            items.append((yield _ANY))
         return tuple(items)
 
-    def keyword_term(self, token: Token) -> Expression:
+    def keyword_term(self, token: Token) -> _Rule[Expression]:
         match token.text:
             case "select":
-                return self.select()
+                return (yield from self.select())
             case "update":
-                return self.update()
+                return (yield from self.update())
             case "delete":
-                return self.delete()
+                return (yield from self.delete())
             case "from":
-                return self.from_first()
+                return (yield from self.from_first())
             case "insert into":
-                return self.insert()
+                return (yield from self.insert())
             case "set" | "remove":
-                assignments = self.changes()
+                assignments = yield from self.changes()
                 return UpdateStatement((), assignments, None, "", has_alias=False, at=token.at)
             case _:
-                return self.keyword_call(token)
+                return (yield from self.keyword_call(token))
 
-    def keyword_call(self, token: Token) -> Expression:
+    def keyword_call(self, token: Token) -> _Rule[Expression]:
         if token.text in _FUNCTION_KEYWORDS:
             self.index += 1
             if self.take(TokenType.LEFT_PAREN):
-                return self.call(token)
+                return (yield from self.call(token))
         elif token.text == "date" and self.tokens[self.index + 1].type is TokenType.STRING:
             self.index += 2
             return DateLiteral(token.at)
         return self.fail(
-            "Unexpected term" if token.text in ("asc", "desc") else "Unexpected keyword"
+            "Unexpected term"
+            if token.text in ("as", "asc", "desc", "nulls")
+            else "Unexpected keyword"
         )
 
     # --- statements
 
     def alias(self) -> bool:
         """Reads an alias, if there is one."""
-        found = False
-        while self.is_keyword("as", "at", "by"):
-            word = self.next().text.upper()
-            if self.token.type not in (TokenType.IDENTIFIER, TokenType.QUOTED):
-                self.fail(f"Expected identifier for {word}-alias")
-            self.index += 1
-            found = True
-        if not found and self.token.type in (TokenType.IDENTIFIER, TokenType.QUOTED):
-            self.index += 1
-            found = True
-        return found
+        start = self.index
+        has_no_keyword = self.token.type in _NAMES
+        self.index += has_no_keyword
+        for word in ("at", "by") if has_no_keyword else ("as", "at", "by"):
+            if self.take_keyword(word):
+                if self.token.type not in _NAMES:
+                    self.fail(f"Expected identifier for {word.upper()}-alias")
+                self.index += 1
+        return self.index > start
 
-    def where(self) -> Expression | None:
-        return self.expression() if self.take_keyword("where") else None
+    def where(self) -> _Rule[Expression | None]:
+        return (yield _ANY) if self.take_keyword("where") else None
 
     def returning(self) -> str:
         if not self.take_keyword("returning"):
@@ -447,9 +478,9 @@ class _Parser:
         self.expect(TokenType.STAR)
         return token.text
 
-    def sources(self) -> tuple[tuple[Expression, ...], bool]:
+    def sources(self) -> _Rule[tuple[tuple[Expression, ...], bool]]:
         """Reads what follows FROM: the sources, and whether one has an alias."""
-        sources = [self.expression()]
+        sources = [(yield _ANY)]
         has_alias = self.alias()
         while True:
             if self.is_keyword(*_JOIN_WORDS):
@@ -457,12 +488,12 @@ class _Parser:
                     pass
             elif not self.take(TokenType.COMMA):
                 return tuple(sources), has_alias
-            sources.append(self.expression())
+            sources.append((yield _ANY))
             has_alias = self.alias() or has_alias
             if self.take_keyword("on"):
-                self.expression()
+                yield _ANY
 
-    def select(self) -> Expression:
+    def select(self) -> _Rule[Expression]:
         at = self.next().at
         unsupported: UnsupportedClause | None = None
         if self.is_keyword("distinct"):
@@ -473,41 +504,41 @@ class _Parser:
         items: tuple[Expression, ...] | None
         if self.is_keyword("value"):
             unsupported = unsupported or UnsupportedClause("SELECT VALUE", self.next().at)
-            items = (self.expression(),)
+            items = ((yield _ANY),)
         else:
-            items, has_alias = self.select_list()
+            items, has_alias = yield from self.select_list()
         if not self.take_keyword("from"):
             self.fail("Expected FROM after SELECT list")
-        sources, source_alias = self.sources()
-        where = self.where()
+        sources, source_alias = yield from self.sources()
+        where = yield from self.where()
         order_by: tuple[OrderTerm, ...] = ()
         while self.is_keyword("group", "having", "limit", "order by"):
             clause = self.next()
             if clause.text == "order by":
                 if order_by:
                     self.fail("Unexpected token after expression")
-                order_by = self.order_terms()
+                order_by = yield from self.order_terms()
                 continue
             at_clause = clause.at
             if clause.text == "group":
                 self.take_keyword("partial")
                 self.expect_word("by")
-                self.comma_list(self.expression)
+                yield from self.comma_list()
             else:
-                at_clause = self.expression().at
+                at_clause = (yield _ANY).at
             unsupported = unsupported or UnsupportedClause(clause.text.upper(), at_clause)
         return SelectStatement(
             items, sources, where, order_by, has_alias or source_alias, unsupported, at
         )
 
-    def select_list(self) -> tuple[tuple[Expression, ...] | None, bool]:
+    def select_list(self) -> _Rule[tuple[tuple[Expression, ...] | None, bool]]:
         items: list[Expression] = []
         has_star = has_alias = False
         while True:
             if self.take(TokenType.STAR):
                 has_star = True
             else:
-                items.append(self.expression())
+                items.append((yield _ANY))
                 has_alias = self.alias() or has_alias
             if not self.take(TokenType.COMMA):
                 break
@@ -518,10 +549,10 @@ class _Parser:
             )
         return None if has_star else tuple(items), has_alias
 
-    def order_terms(self) -> tuple[OrderTerm, ...]:
+    def order_terms(self) -> _Rule[tuple[OrderTerm, ...]]:
         terms = []
         while True:
-            expression = self.expression()
+            expression = yield _ANY
             descending = self.take_keyword("desc")
             if not descending:
                 self.take_keyword("asc")
@@ -529,73 +560,72 @@ class _Parser:
             if not self.take(TokenType.COMMA):
                 return tuple(terms)
 
-    def changes(self) -> tuple[Assignment, ...]:
+    def changes(self) -> _Rule[tuple[Assignment, ...]]:
         """Reads SET and REMOVE clauses, at least one."""
         if not self.is_keyword("set", "remove"):
             self.fail("Expected data manipulation")
         assignments: list[Assignment] = []
         while self.is_keyword("set", "remove"):
             if self.next().text == "remove":
-                assignments.append(Assignment(self.simple_path(), None))
+                assignments.append(Assignment((yield from self.simple_path()), None))
                 continue
             while True:
-                target = self.simple_path()
+                target = yield from self.simple_path()
                 if self.token.text != "=" or self.token.type is not TokenType.OPERATOR:
                     self.fail("Expected '='")
                 self.index += 1
-                assignments.append(Assignment(target, self.expression()))
+                assignments.append(Assignment(target, (yield _ANY)))
                 if not self.take(TokenType.COMMA):
                     break
         return tuple(assignments)
 
-    def update(self) -> Expression:
+    def update(self) -> _Rule[Expression]:
         at = self.next().at
-        target = self.simple_path()
+        target = yield from self.simple_path()
         has_alias = self.alias()
-        assignments = self.changes()
-        where = self.where()
+        assignments = yield from self.changes()
+        where = yield from self.where()
         return UpdateStatement((target,), assignments, where, self.returning(), has_alias, at)
 
-    def from_first(self) -> Expression:
+    def from_first(self) -> _Rule[Expression]:
         at = self.next().at
-        sources, has_alias = self.sources()
-        where = self.where()
-        assignments = self.changes()
+        sources, has_alias = yield from self.sources()
+        where = yield from self.where()
+        assignments = yield from self.changes()
         return UpdateStatement(sources, assignments, where, self.returning(), has_alias, at)
 
-    def insert(self) -> Expression:
+    def insert(self) -> _Rule[Expression]:
         at = self.next().at
-        target = self.simple_path()
+        target = yield from self.simple_path()
         is_bag = not self.take_keyword("value")
-        value = self.expression()
+        value = yield _ANY
         return InsertStatement(target, value, is_bag, self.returning(), at)
 
-    def delete(self) -> Expression:
+    def delete(self) -> _Rule[Expression]:
         at = self.next().at
         if not self.take_keyword("from"):
             self.fail("Expected FROM after DELETE")
-        target = self.simple_path()
+        target = yield from self.simple_path()
         has_alias = self.alias()
-        where = self.where()
+        where = yield from self.where()
         return DeleteStatement(target, where, self.returning(), has_alias, at)
 
 
-def _parse(text: str) -> tuple[Expression, int]:
-    parser = _Parser(text)
-    return parser.statement(), parser.parameters
+def _parse(text: str) -> Expression:
+    return _Parser(text).statement()
 
 
 _remembered = lru_cache(STATEMENTS_REMEMBERED_MAX)(_parse)
 
 
-def parse_statement(text: str) -> tuple[Expression, int]:
+def parse_statement(text: str) -> Expression:
     """Parse a statement.
 
     Args:
         text: At most 8192 characters.
 
     Returns:
-        The tree, which may be an expression that is no statement, and the number of its parameters.
+        The tree, which may be an expression that is no statement.
 
     Raises:
         ValidationError: It is not well formed.

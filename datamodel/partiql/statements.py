@@ -1,8 +1,8 @@
 """Statements as the service understands them, checked as far as that goes without the table.
 
 `prepare_statement` takes a statement's text and parameters to one of `Select`, `Insert`, `Update`, `Delete`.
-The order of complaints is the service's: syntax, parameters, then what the statement says, and only after that
-whether the table exists.
+The order of complaints is the service's: syntax, the parameters' values, then what the statement says, and only
+after that whether the table exists.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,23 +11,29 @@ from typing import Final, TypeAlias
 import msgspec
 
 from datamodel.errors import ValidationError
-from datamodel.expressions import Projection, parse_condition, read_update
+from datamodel.expressions import Projection, read_condition, read_update
+from datamodel.expressions.checker import check_function, check_tree
 from datamodel.expressions.parser import FUNCTIONS, UPDATE_FUNCTIONS
 from datamodel.expressions.path_clashes import find_clash
 from datamodel.expressions.syntax_tree import (
     Action,
     Arithmetic,
-    ArithmeticOperator,
     ConditionTree,
     Function,
     Literal,
-    Operand,
     Path,
 )
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.items import ReadOnlyItem, item_of_map, normalise_item
 from datamodel.limits import EXPRESSION_OPERATORS_MAX, TABLE_NAME_LENGTH_MAX, TABLE_NAME_LENGTH_MIN
-from datamodel.partiql.conditions import condition_of, path_of, unrecognised, unsupported
+from datamodel.partiql.conditions import NO_BOOLEAN, condition_of
+from datamodel.partiql.operands import (
+    TOO_MANY_OPERATORS,
+    OperandReader,
+    path_of,
+    unrecognised,
+    unsupported,
+)
 from datamodel.partiql.parser import parse_statement
 from datamodel.partiql.rendering import ExpressionWriter
 from datamodel.partiql.syntax import (
@@ -45,9 +51,11 @@ from datamodel.partiql.syntax import (
     UpdateStatement,
 )
 from datamodel.partiql.truths import is_plain, plain
-from datamodel.partiql.values import PARAMETER_COUNT, Parameters, fields_of, is_value, value_of
+from datamodel.partiql.values import Parameters, fields_of, value_of
 
 _AGGREGATES: Final = frozenset(("count", "sum", "avg", "min", "max"))
+_ARITHMETIC: Final = {"+": "+", "-": "-", "pos": "+", "neg": "-"}
+"""The service takes a sign for arithmetic that lacks an operand."""
 _ALIASING: Final = "Aliasing is not supported"
 _TYPE_NAMES: Final = "{B,NULL,SS,BOOL,L,BS,N,NS,S,M}"
 _TYPE_NAMES_HERE: Final = "{N,BS,L,B,NULL,M,S,SS,NS,BOOL}"
@@ -179,31 +187,32 @@ def check_returning(statement: Delete | DeleteStatement) -> None:
 def _read(
     text: str, parameters: Callable[[], Sequence[AttributeValue]]
 ) -> tuple[Expression, Parameters]:
-    tree, count = parse_statement(text)
+    tree = parse_statement(text)
     if isinstance(tree, UpdateStatement | DeleteStatement) and _index_of(tree) is not None:
-        raise ValidationError(_ON_INDEX)
-    values = parameters()
-    if len(values) < count:
-        raise ValidationError(PARAMETER_COUNT)
-    return tree, values
+        _written_table(
+            _sources(tree), has_alias=tree.has_alias
+        )  # refuses it, ahead of the parameters
+    return tree, parameters()
 
 
 def index_read_by(text: str) -> tuple[str, str] | None:
     """Table and index of a well-formed SELECT from an index; None if it is none, whatever else is wrong with it."""
     try:
-        tree, _ = parse_statement(text)
+        tree = parse_statement(text)
     except ValidationError:
         return None
     return _index_of(tree) if isinstance(tree, SelectStatement) else None
 
 
+def _sources(tree: SelectStatement | UpdateStatement | DeleteStatement) -> tuple[Expression, ...]:
+    if isinstance(tree, SelectStatement):
+        return tree.sources
+    return tree.targets if isinstance(tree, UpdateStatement) else (tree.target,)
+
+
 def _index_of(tree: SelectStatement | UpdateStatement | DeleteStatement) -> tuple[str, str] | None:
     """Table and index, if a statement names an index."""
-    if isinstance(tree, SelectStatement):
-        sources = tree.sources
-    else:
-        sources = tree.targets if isinstance(tree, UpdateStatement) else (tree.target,)
-    match sources:
+    match _sources(tree):
         case (PathExpression(root=Name(text=table), steps=(str(index),)),) if table and index:
             return table, index
         case _:
@@ -236,26 +245,17 @@ def checked_condition(
         return None, ()
     tree = condition_of(expression, parameters)
     try:
-        return tree, _check_condition(tree)
-    except ValidationError as error:
-        if is_plain(tree):
-            raise _without_member(error) from error
-    try:
-        tree = plain(tree)
+        nested = check_tree(tree).nested_attributes
         if isinstance(tree, Function) and tree.name == "size":
-            raise ValidationError(
-                "WHERE clause must contain an expression that resolves to a boolean"
-            )
-        return tree, _check_condition(tree)
+            raise ValidationError(NO_BOOLEAN)
+        if not is_plain(tree):
+            tree, writer = plain(tree), ExpressionWriter()
+            read_condition(
+                writer.condition(tree), writer.names
+            )  # counts the operators, written out
     except ValidationError as error:
         raise _without_member(error) from error
-
-
-def _check_condition(tree: ConditionTree) -> tuple[str, ...]:
-    writer = ExpressionWriter()
-    condition = parse_condition(writer.condition(tree), writer.names)
-    condition.check_values(writer.values)
-    return condition.nested_attributes
+    return tree, nested
 
 
 def _without_member(error: ValidationError) -> ValidationError:
@@ -269,7 +269,7 @@ def _without_member(error: ValidationError) -> ValidationError:
 # --- tables ------------------------------------------------------------------------------------------------
 
 
-def _table_of(source: Expression) -> tuple[str, str | None]:
+def _table_of(source: Expression, *, has_alias: bool) -> tuple[str, str | None]:
     """Table and index that a path names."""
     if isinstance(source, Name):
         components: list[str] = [source.text]
@@ -281,22 +281,28 @@ def _table_of(source: Expression) -> tuple[str, str | None]:
             components.append(step)
     else:
         raise ValidationError(f"Unexpected path component at {source.at}")
+    table, *indexes = components
+    if table and not table.startswith("arn:"):
+        _check_name(table)
+    if has_alias:
+        raise ValidationError(_ALIASING)
     if not all(components):
         raise ValidationError("Path component cannot be an empty string")
-    if len(components) > 2:
+    if len(indexes) > 1:
         raise ValidationError("A path may contain at most 2 components in the FROM clause")
-    table = components[0]
-    if not all(
-        TABLE_NAME_LENGTH_MIN <= len(name) <= TABLE_NAME_LENGTH_MAX
-        and _NAME_CHARACTERS.issuperset(name)
-        for name in (components[1:] if table.startswith("arn:") else components)
+    return table, _check_name(indexes[0]) if indexes else None
+
+
+def _check_name(name: str) -> str:
+    """Return the name of a table or index. The service uses one text for the faults of both."""
+    if TABLE_NAME_LENGTH_MIN <= len(name) <= TABLE_NAME_LENGTH_MAX and _NAME_CHARACTERS.issuperset(
+        name
     ):
-        # The service uses this text for indexes too.
-        raise ValidationError(
-            "Table name should be within the length [3, 255] and only contain "
-            "'a-z', 'A-Z', '0-9', '-', '_', '.'."
-        )
-    return table, components[1] if len(components) > 1 else None
+        return name
+    raise ValidationError(
+        "Table name should be within the length [3, 255] and only contain "
+        "'a-z', 'A-Z', '0-9', '-', '_', '.'."
+    )
 
 
 def _written_table(
@@ -306,9 +312,7 @@ def _written_table(
         raise ValidationError("Only one table can be written by a statement")
     if is_insert and isinstance(targets[0], PathExpression):
         raise ValidationError(f"{_ONE_NAME} at {targets[0].at}")
-    table, index = _table_of(targets[0])
-    if has_alias:
-        raise ValidationError(_ALIASING)
+    table, index = _table_of(targets[0], has_alias=has_alias)
     if index is not None:
         raise ValidationError(_ON_INDEX)
     return table
@@ -320,9 +324,7 @@ def _written_table(
 def _select(tree: SelectStatement, parameters: Parameters) -> Select:
     if len(tree.sources) > 1:
         raise ValidationError("Only select from a single table or index is supported.")
-    table, index = _table_of(tree.sources[0])
-    if tree.has_alias:
-        raise ValidationError(_ALIASING)
+    table, index = _table_of(tree.sources[0], has_alias=tree.has_alias)
     if tree.unsupported is not None:
         clause = tree.unsupported
         raise ValidationError(f"Unsupported clause: {clause.name} at {clause.at}")
@@ -331,6 +333,8 @@ def _select(tree: SelectStatement, parameters: Parameters) -> Select:
         columns = tuple([_column(item) for item in tree.items])
         _check_distinct(columns)
     where, nested = checked_condition(tree.where, parameters)
+    if tree.order_by and where is None:
+        raise ValidationError("Must have WHERE clause in the statement when using ORDER BY clause.")
     order_by = []
     for term in tree.order_by:
         if not isinstance(term.expression, Name):
@@ -339,8 +343,6 @@ def _select(tree: SelectStatement, parameters: Parameters) -> Select:
                 f"Type: PATH at {term.expression.at}"
             )
         order_by.append((term.expression.text, term.descending))
-    if order_by and where is None:
-        raise ValidationError("Must have WHERE clause in the statement when using ORDER BY clause.")
     return Select(table, index, columns, where, tuple(order_by), nested)
 
 
@@ -410,16 +412,19 @@ def _insert(tree: InsertStatement, parameters: Parameters) -> Insert:
 def _update(tree: UpdateStatement, parameters: Parameters) -> Update:
     table = _written_table(tree.targets, has_alias=tree.has_alias)
     where, nested = checked_condition(tree.where, parameters)
+    reader = _AssignedReader(parameters)
     actions = tuple(
         [
             Action("REMOVE", path_of(assignment.target))
             if assignment.value is None
-            else _assignment(path_of(assignment.target), assignment.value, parameters)
+            else _assignment(path_of(assignment.target), assignment.value, reader)
             for assignment in tree.assignments
         ]
     )
     if len(actions) > 1:
         _check_paths([action.path for action in actions])
+    if reader.fault is not None:
+        raise reader.fault
     writer = ExpressionWriter()
     text = writer.update(actions)
     try:
@@ -430,76 +435,54 @@ def _update(tree: UpdateStatement, parameters: Parameters) -> Update:
     return Update(table, actions, where, tree.returning, (*update.nested_attributes, *nested))
 
 
-def _assignment(path: Path, value: Expression, parameters: Parameters) -> Action:
-    if isinstance(value, FunctionCall) and value.name in ("set_add", "set_delete"):
-        return _set_change(path, value, parameters)
-    if isinstance(value, Operation):
-        if value.operator == "is":
-            raise ValidationError("IS operator is not supported in update expressions")
-        if value.operator in ("pos", "neg"):
-            raise _wrong_count("+" if value.operator == "pos" else "-", 1)
-        if value.operator not in ("+", "-"):
-            raise unsupported(value)
-        _check_operators(value)
-        left, right = (_term(operand, parameters) for operand in value.operands)
-        operator: ArithmeticOperator = "+" if value.operator == "+" else "-"
-        return Action("SET", path, Arithmetic(operator, left, right))
-    return Action("SET", path, _assigned(value, parameters))
+class _AssignedReader(OperandReader):
+    """Reads the right sides of SET.
 
+    Attributes:
+        fault: The first operator with wrong operands, or the first too many. The service reports it after the
+            faults of all values and paths.
+    """
 
-def _check_operators(value: Operation) -> None:
-    """Check that a sum does not nest deeper than the text of an expression may."""
-    count = 0
-    pending: list[Expression] = [value]
-    while pending:
-        part = pending.pop()
-        if isinstance(part, Operation):
-            count += 1
-            pending.extend(part.operands)
-    if count > EXPRESSION_OPERATORS_MAX:
-        raise ValidationError(
-            f"The expression contains too many operators; operator count: {count}"
-        )
+    fault: ValidationError | None = None
 
+    def operator(self, expression: Expression) -> tuple[str, tuple[Expression, ...]]:
+        if isinstance(expression, Operation):
+            if expression.operator in _ARITHMETIC:
+                return _ARITHMETIC[expression.operator], expression.operands
+            if expression.operator == "is":
+                raise ValidationError("IS operator is not supported in update expressions")
+        raise unsupported(expression)
 
-def _term(value: Expression, parameters: Parameters) -> Operand:
-    """An operand of a sum, which may be a sum; one of many terms nests to the left."""
-    sums: list[Operation] = []
-    while isinstance(value, Operation) and value.operator in ("+", "-"):
-        sums.append(value)
-        value = value.operands[0]
-    term = _assigned(value, parameters)
-    for outer in reversed(sums):
-        term = Function(outer.operator, (term, _term(outer.operands[1], parameters)))
-    return term
-
-
-def _assigned(value: Expression, parameters: Parameters) -> Operand:
-    if is_value(value):
-        return Literal(value_of(value, parameters))
-    if isinstance(value, Name | PathExpression):
-        return path_of(value)
-    if isinstance(value, FunctionCall):
-        arguments = tuple([_assigned(argument, parameters) for argument in value.arguments])
-        if value.name in UPDATE_FUNCTIONS:
-            if len(arguments) != 2:
-                raise _wrong_count(value.name, len(arguments))
-            return Function(value.name, arguments)
-        if value.name in FUNCTIONS:
+    def check_name(self, call: FunctionCall) -> None:
+        if call.name in UPDATE_FUNCTIONS:
+            return
+        if call.name in FUNCTIONS:
             raise ValidationError(
-                f"The function is not allowed in an update expression; function: {value.name}"
+                f"The function is not allowed in an update expression; function: {call.name}"
             )
-        if value.name in _AGGREGATES:
-            raise ValidationError(f"Unsupported token in expression: {value.name} at {value.at}")
-        raise unrecognised(value)
-    raise unsupported(value)
+        if call.name in _AGGREGATES:
+            raise ValidationError(f"Unsupported token in expression: {call.name} at {call.at}")
+        raise unrecognised(call)
+
+    def count(self, function: Function | None = None, /) -> None:
+        self.operators += 1
+        if self.fault is None and function is not None:
+            try:
+                check_function(function)
+            except ValidationError as error:
+                self.fault = _without_member(error)
+        if self.fault is None and (function is None or self.operators > EXPRESSION_OPERATORS_MAX):
+            self.fault = ValidationError(TOO_MANY_OPERATORS)
 
 
-def _wrong_count(name: str, count: int) -> ValidationError:
-    return ValidationError(
-        "Incorrect number of operands for operator or function; "
-        f"operator or function: {name}, number of operands: {count}"
-    )
+def _assignment(path: Path, value: Expression, reader: _AssignedReader) -> Action:
+    if isinstance(value, FunctionCall) and value.name in ("set_add", "set_delete"):
+        return _set_change(path, value, reader.parameters)
+    match reader.operand(value, 0):
+        case Function(name="+" | "-" as operator, arguments=(left, right)):
+            return Action("SET", path, Arithmetic(operator, left, right))
+        case operand:
+            return Action("SET", path, operand)
 
 
 def _set_change(path: Path, call: FunctionCall, parameters: Parameters) -> Action:

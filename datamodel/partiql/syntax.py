@@ -1,11 +1,10 @@
 """What a statement says, as immutable trees, before it is known to make sense.
 
-Chains of AND and of OR are one node with many operands. Chains of arithmetic and comparisons lean to the left
-as deep as they are long: nobody walks those recursively, since no statement that makes sense has them. All
-other nesting is bounded by the parser.
+Chains of AND and of OR are one node with many operands. Other trees can be thousands of levels deep, so whoever
+walks one recursively must stop at a limit of its own.
 """
 
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -176,3 +175,50 @@ Expression: TypeAlias = (
     | Operation
     | StatementSyntax
 )
+
+# What errors call an expression that is out of place.
+_OPERATION_NAMES: Final = {
+    "and": "And",
+    "or": "Or",
+    "not": "Not",
+    "pos": "Pos",
+    "neg": "Neg",
+    "+": "Plus",
+    "-": "Minus",
+    "*": "Times",
+    "/": "Divide",
+    "%": "Modulo",
+    "||": "Concat",
+    "=": "Eq",
+    "<>": "Ne",
+    "<": "Lt",
+    "<=": "Lte",
+    ">": "Gt",
+    ">=": "Gte",
+    "is": "IsType",
+    "in": "InCollection",
+    "between": "Between",
+    "like": "Like",
+    "union": "Union",
+    "except": "Except",
+    "intersect": "Intersect",
+}
+
+
+def kind_of(expression: Expression) -> str:
+    """What the service's errors call an expression."""
+    match expression:
+        case Operation():
+            return _OPERATION_NAMES[expression.operator]
+        case Name():
+            return "Id"
+        case Scalar():
+            return "Missing" if expression.kind == "MISSING" else "Lit"
+        case PathExpression():
+            return "Path"
+        case SelectStatement():
+            return "Select"
+        case InsertStatement() | UpdateStatement() | DeleteStatement():
+            return "Dml"
+        case _:
+            return type(expression).__name__.removesuffix("Literal")

@@ -10,7 +10,6 @@ Source: answers of the service, published by the authors of dynoxide (November 2
 from typing import Final
 
 from datamodel.errors import ValidationError
-from datamodel.expressions.checker import check_tree
 from datamodel.expressions.parser import CONDITION_FUNCTIONS
 from datamodel.expressions.syntax_tree import (
     And,
@@ -26,6 +25,7 @@ from datamodel.expressions.syntax_tree import (
     Path,
 )
 from datamodel.limits import EXPRESSION_OPERATORS_MAX
+from datamodel.partiql.operands import TOO_MANY_OPERATORS
 
 _TRUE: Final = Literal({"BOOL": True})
 _FALSE: Final = Literal({"BOOL": False})
@@ -63,12 +63,11 @@ def _is_truth(operand: Operand) -> bool:
 
 
 def plain(tree: ConditionTree) -> ConditionTree:
-    """Return an equivalent condition without conditions as operands.
+    """Return the equivalent of a checked condition, without conditions as operands.
 
     Raises:
-        ValidationError: An operand has the wrong type, or there are too many operators, written out.
+        ValidationError: There are too many operators, written out.
     """
-    check_tree(tree)
     return _Rewriter().condition(tree)
 
 
@@ -87,9 +86,7 @@ class _Rewriter:
     def _made(self, tree: ConditionTree, *parts: ConditionTree) -> ConditionTree:
         size = 1 + sum(self._sizes.get(id(part), 1) for part in parts)
         if size > EXPRESSION_OPERATORS_MAX:
-            raise ValidationError(
-                f"The expression contains too many operators; operator count: {size}"
-            )
+            raise ValidationError(TOO_MANY_OPERATORS)
         self._sizes[id(tree)] = size
         self._kept.append(tree)
         return tree

@@ -7,6 +7,7 @@ Source: texts as recorded on the service in public conformance suites.
 """
 
 from collections.abc import Sequence
+from decimal import Decimal
 from typing import Final
 
 from datamodel.errors import ValidationError
@@ -26,13 +27,15 @@ from datamodel.partiql.syntax import (
     FunctionCall,
     ListLiteral,
     Parameter,
+    PathExpression,
     Scalar,
     StructLiteral,
+    kind_of,
 )
 
 Parameters = Sequence[AttributeValue]
 
-PARAMETER_COUNT: Final = "Number of parameters in request and statement don't match."
+_PARAMETER_COUNT: Final = "Number of parameters in request and statement don't match."
 _BAG_TYPES: Final = (
     "Unsupported data type in Bag. DynamoDB only supports either numbers or strings in bags"
 )
@@ -52,12 +55,12 @@ def value_of(expression: Expression, parameters: Parameters, place: str = _ROOT)
     """The normal value of a literal or parameter.
 
     Args:
-        expression: Nested no deeper than the parser lets it.
-        parameters: Normal values of the request's parameters, as many as the statement has at least.
+        expression: Any expression.
+        parameters: Normal values of the request's parameters.
         place: What an error says of where the value stands.
 
     Raises:
-        ValidationError: It is no value, or not one that can be stored.
+        ValidationError: It is no value, not one that can be stored, or a parameter that the request lacks.
     """
     value = _value(expression, parameters, place, 0)
     # Depth and duplicates; scalars and parameters are right already.
@@ -75,6 +78,8 @@ def _value(
         case Scalar():
             return _scalar(expression, place)
         case Parameter() if not depth:
+            if expression.index >= len(parameters):
+                raise ValidationError(_PARAMETER_COUNT)
             return parameters[expression.index]
         case Parameter():
             raise ValidationError(
@@ -96,8 +101,9 @@ def _value(
                 f"Unsupported data type: {expression.name} under key {place} at {expression.at}"
             )
         case _:
+            kind = "Path" if isinstance(expression, PathExpression) else "UNKNOWN"
             raise ValidationError(
-                f"Unsupported data type: UNKNOWN under key {place} at {expression.at}"
+                f"Unsupported data type: {kind} under key {place} at {expression.at}"
             )
 
 
@@ -112,7 +118,15 @@ def _members_of(
     members = {}
     for key, value in struct.fields:
         if not isinstance(key, Scalar) or key.kind != "S":
-            raise ValidationError(f"Unsupported key in a map: it must be a string at {key.at}")
+            raise ValidationError(
+                f"Tuple keys must be of type String. Actual type: {kind_of(key)} "
+                f"under {place or _ROOT} at {key.at}"
+            )
+        if key.text in members:
+            at = key.at if place is None else struct.at
+            raise ValidationError(
+                f"Duplicate keys in tuple. Key: {key.text} under {place or _ROOT} at {at}"
+            )
         inner = _ROOT if place is None else f"{place}.{key.text}"
         members[key.text] = _value(value, parameters, inner, depth)
     return members
@@ -124,10 +138,15 @@ def _scalar(scalar: Scalar, place: str) -> AttributeValue:
             return {"S": scalar.text}
         case "N":
             try:
-                return {"N": normalise_number(scalar.text)}
+                number = normalise_number(scalar.text)
             except ValidationError as error:
                 message = error.message if error.as_java is None else error.as_java
                 raise ValidationError(f"{message} under {place}") from error
+            if number == "0" and scalar.text.startswith("-"):
+                raise ValidationError(
+                    f"Negative zero decimal is not supported under key {place} at {scalar.at}"
+                )
+            return {"N": number}
         case "BOOL":
             return {"BOOL": scalar.text == "true"}
         case "NULL":
@@ -141,7 +160,7 @@ def _scalar(scalar: Scalar, place: str) -> AttributeValue:
 def _bag(bag: BagLiteral, place: str) -> AttributeValue:
     if not bag.elements:
         raise ValidationError("Empty bags are not supported")
-    members = []
+    members, written = [], []
     kinds = set()
     for element in bag.elements:
         if not isinstance(element, Scalar) or element.kind not in ("S", "N"):
@@ -149,8 +168,16 @@ def _bag(bag: BagLiteral, place: str) -> AttributeValue:
             raise ValidationError(f"{_BAG_TYPES} at {element.at}" if is_parameter else _BAG_TYPES)
         kinds.add(element.kind)
         members.append(_scalar(element, place)[element.kind])
+        written.append(element.text)
     if len(kinds) > 1:
         raise ValidationError(_BAG_TYPES)
+    if "N" in kinds and len(set(members)) < len(members):
+        # Decimal writes a number as Java's BigDecimal does.
+        shown = ", ".join(str(Decimal(text)) for text in written)
+        raise ValidationError(
+            "One or more parameter values were invalid: "
+            f"Input collection [{shown}] contains duplicates! under {place}"
+        )
     return {f"{kinds.pop()}S": members}
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from datamodel.errors import DynamoDBError, ValidationError
-from datamodel.expressions import parse_condition
+from datamodel.expressions import read_condition
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.items import normalise_item
 from datamodel.items.key_encoding import KeySchema, table_range
@@ -234,7 +234,7 @@ def _page_request(
     fetch = False
     if keys.filter is not None:
         filter_text = writer.condition(keys.filter)
-        item_filter = parse_condition(filter_text, writer.names, "FilterExpression")
+        item_filter = read_condition(filter_text, writer.names, "FilterExpression")
     if target.projected is not None:
         check_global_projection(target, roots)
         fetch = not target.projected.issuperset(roots)

@@ -14,7 +14,7 @@ from datamodel.errors import (
     DynamoDBError,
     ValidationError,
 )
-from datamodel.expressions import parse_condition, read_update
+from datamodel.expressions import read_condition, read_update
 from datamodel.expressions.syntax_tree import And, Function, Or, Path
 from datamodel.items.items import Item, encode_item
 from datamodel.items.key_encoding import KeySchema, check_item_key, check_key, encode_key
@@ -403,7 +403,7 @@ def _check_keys(
         for name in reversed(entry.schema.names):
             parsed.check_key((name,))
     WriteExpressions(
-        None if condition is None else parse_condition(condition, writer.names),
+        None if condition is None else read_condition(condition, writer.names),
         parsed,
         writer.names,
         values,

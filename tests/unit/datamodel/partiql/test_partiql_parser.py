@@ -130,7 +130,7 @@ def shown(tree):
     ],
 )
 def test_expressions(text, expected):
-    assert shown(parse_statement(text)[0]) == expected
+    assert shown(parse_statement(text)) == expected
 
 
 def test_positions():
@@ -141,15 +141,11 @@ def test_positions():
 
 
 def test_statements():
-    tree, parameters = parse_statement(
-        "SELECT a, b.c FROM t WHERE pk = ? ORDER BY sk DESC, pk ASC, x"
-    )
+    tree = parse_statement("SELECT a, b.c FROM t WHERE pk = ? ORDER BY sk DESC, pk ASC, x")
     assert isinstance(tree, SelectStatement)
-    assert parameters == 1
+    assert shown(tree.where) == "(= pk ?0)"
     assert [term.descending for term in tree.order_by] == [True, False, False]
-    tree, _ = parse_statement(
-        "UPDATE t SET a = 1, b = 2 REMOVE c SET d = 3 RETURNING MODIFIED old *"
-    )
+    tree = parse_statement("UPDATE t SET a = 1, b = 2 REMOVE c SET d = 3 RETURNING MODIFIED old *")
     assert isinstance(tree, UpdateStatement)
     assert [(shown(a.target), a.value and shown(a.value)) for a in tree.assignments] == [
         ("a", "N:1"), ("b", "N:2"), ("c", None), ("d", "N:3"),
@@ -159,17 +155,14 @@ def test_statements():
 
 @pytest.mark.parametrize(
     "nested",
-    ["({})", "NOT {}", "[{}]", "<<{}>>", "{{'a': {}}}", "f({})", "- {}", "a[{}]", "a = ({})"],
+    ["(x)", "NOT x", "[x]", "<<x>>", "{'a': x}", "f(x)", "-(x)", "a[x]", "SELECT * FROM x"],
 )
 def test_nesting_is_bounded(nested):
-    inner = "x"
-    for _ in range(NESTING_MAX // 2 - 1):
-        inner = nested.format(inner)
-    parse_statement(inner)
-    while len(inner) < 8000:
-        inner = nested.format(inner)
+    before, after = nested.split("x")
+    levels = NESTING_MAX - 1
+    parse_statement(before * levels + "a.b" + after * levels)
     with pytest.raises(ValidationError) as raised:
-        parse_statement(inner)
+        parse_statement(before * NESTING_MAX + "a.b" + after * NESTING_MAX)
     assert raised.value.message == NOT_WELL_FORMED + "Nesting is too deep"
 
 
