@@ -350,6 +350,9 @@ def _compile(operand: Operand) -> Source:
 
         return get_literal
     if isinstance(operand, Function):
+        # Two stack frames per level: a statement can nest 300 sums.
+        if operand.name in ("+", "-"):
+            return _compile_arithmetic(operand.name, *operand.arguments)
         return _compile_function(operand)
     get = compile_path(operand)
 
@@ -364,8 +367,6 @@ def _compile(operand: Operand) -> Source:
 
 def _compile_function(function: Function) -> Source:
     first, second = function.arguments
-    if function.name in ("+", "-"):
-        return _compile_arithmetic(function.name, first, second)
     if function.name == "if_not_exists":
         assert isinstance(first, Path), "checked before"
         get, default = compile_path(first), _compile(second)

@@ -111,6 +111,8 @@ def handle(request: BatchExecuteStatementInput, call: Call) -> None:
 
 def _prepare(call: Call, member: BatchStatementRequest) -> Statement | DynamoDBError:
     """The statement, or its own mistake; a parameter that is no attribute value fails the whole batch."""
+    if member.Statement.isspace():
+        return ValidationError("The statement was empty.")
     try:
         statement = prepare_statement(
             member.Statement, lambda: prepare_parameters(member.Parameters)

@@ -66,8 +66,8 @@ def handle(request: ExecuteTransactionInput, call: Call) -> None:
     )
 
 
-class _ParameterFault(ValidationError):
-    """A parameter is no value: the one fault of a statement that does not say which one has it."""
+class _UnplacedFault(ValidationError):
+    """A fault that does not say which statement has it: a blank text, or a parameter that is no value."""
 
 
 def _prepare(member: ParameterizedStatement) -> _Statement | DynamoDBError:
@@ -77,8 +77,10 @@ def _prepare(member: ParameterizedStatement) -> _Statement | DynamoDBError:
         try:
             return prepare_parameters(member.Parameters)
         except ValidationError as error:
-            raise _ParameterFault(error.message) from error
+            raise _UnplacedFault(error.message) from error
 
+    if member.Statement.isspace():
+        return _UnplacedFault("ExecuteTransaction can not have empty statement.")
     try:
         statement = prepare_transacted(member.Statement, read_parameters)
         if isinstance(statement, Select) and statement.columns is not None:
@@ -157,7 +159,7 @@ class _Transaction:
                 if isinstance(one, DynamoDBError):
                     raise one
                 _check_form(one, entries[one.table])
-            except _ParameterFault:
+            except _UnplacedFault:
                 raise
             except ValidationError as error:
                 text = f"Validation failed in TransactStatements[{place}]: {error.message}"
