@@ -135,6 +135,7 @@ class _Batch:
         self._missing: set[str] = set()
         self._busy: list[TableEntry | None] = []
         self._prepared: list[Statement | DynamoDBError] = []
+        self._parsed: list[tuple[Statement, BatchStatementRequest]] = []
         self._left = len(request.Statements)
         self._responses = [b""] * self._left
         self._tables: list[str] = []  # in the order of the request
@@ -146,12 +147,12 @@ class _Batch:
     def start(self, prepared: list[Statement | DynamoDBError]) -> None:
         """Execute the valid statements."""
         self._prepared = prepared
-        self._call.statements = [
+        self._call.statements = self._parsed = [
             (one, member)
             for one, member in zip(prepared, self._request.Statements, strict=True)
             if not isinstance(one, DynamoDBError)
         ]
-        self._find_tables(list(dict.fromkeys(one.table for one, _ in self._call.statements)))
+        self._find_tables(list(dict.fromkeys(one.table for one, _ in self._parsed)))
 
     def _find_tables(self, names: list[str]) -> None:
         """Look all tables up, then execute. A missing table is reported by its own statements."""
@@ -197,7 +198,7 @@ class _Batch:
 
     def _check_whole(self) -> None:
         """Refuse reads beside writes, and an item that is named twice. Most batches need no stages for that."""
-        statements, entries = self._call.statements, self._entries
+        statements, entries = self._parsed, self._entries
         keys = [
             (entry.name, key_of_statement(one, entry) or place)
             if (entry := entries.get(one.table))
@@ -219,7 +220,7 @@ class _Batch:
     def _execute_all(self) -> None:
         self._check_whole()
         entries = self._entries
-        named = [one.table for one in self._prepared if not isinstance(one, DynamoDBError)]
+        named = [one.table for one, _ in self._parsed]
         self._tables = list(dict.fromkeys(entries[name].name for name in named if name in entries))
         for place, one in enumerate(self._prepared):
             if isinstance(one, DynamoDBError):
