@@ -505,15 +505,18 @@ def check_condition(
     return tree, checker.usage()
 
 
-def check_tree(tree: ConditionTree) -> Usage:
+def check_tree(tree: ConditionTree) -> tuple[str, ...]:
     """Check a condition that has its values in it (Literals) and need not be one that an expression could say.
+
+    Returns:
+        The names of the attributes into which a path leads.
 
     Raises:
         ValidationError: The first error, as of a ConditionExpression.
     """
     checker = _Checker("ConditionExpression", {})
     checker.condition(tree)
-    return checker.usage()
+    return tuple(checker.nested)
 
 
 def check_function(function: Function) -> None:

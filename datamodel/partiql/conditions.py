@@ -127,7 +127,7 @@ def _condition(expression: Expression, reader: _Reader, depth: int, if_path: str
         raise ValidationError(if_path)
     if not isinstance(expression, Operation):
         raise _unsupported_here(expression)
-    reader.count()
+    reader.operators += 1
     if depth > EXPRESSION_OPERATORS_MAX:
         return ALWAYS  # stands in until the number of operators is refused
     operands, depth = expression.operands, depth + 1
@@ -146,7 +146,7 @@ def _condition(expression: Expression, reader: _Reader, depth: int, if_path: str
             return _membership(operands[0], operands[1], reader, depth)
         case "between":
             return Between(*[reader.operand(operand, depth) for operand in operands])
-        case "=" | "<>" as operator if any(map(_is_test, operands)):
+        case "=" | "<>" as operator if _is_test(operands[0]) or _is_test(operands[1]):
             test, other = operands if _is_test(operands[0]) else operands[::-1]
             tree = _condition(test, reader, depth, if_path)
             truth = reader.operand(other, depth)

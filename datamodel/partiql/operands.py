@@ -41,7 +41,7 @@ def path_of(expression: Expression) -> Path:
         ValidationError: It is not a path.
     """
     if isinstance(expression, Name):
-        return Path((_element(expression.text),))
+        return Path((_named(expression.text),))
     if not isinstance(expression, PathExpression) or not isinstance(expression.root, Name):
         raise ValidationError(f"Unexpected path component at {expression.at}")
     return Path(tuple([_element(step) for step in (expression.root, *expression.steps)]))
@@ -50,9 +50,7 @@ def path_of(expression: Expression) -> Path:
 def _element(step: Step) -> str | int:
     match step:
         case str(name) | Name(text=name) | Scalar(kind="S", text=name):
-            if not name:
-                raise ValidationError("Path component cannot be an empty string")
-            return name
+            return _named(name)
         case Scalar(kind="N") if step.text.removeprefix("-").isdecimal():
             # Eleven digits are more than any index has; the text of more must not even become a number.
             index = int(step.text.lstrip("-0")[:11] or 0)
@@ -65,6 +63,12 @@ def _element(step: Step) -> str | int:
             raise ValidationError(f"Unexpected path component at {step.at}")
 
 
+def _named(text: str) -> str:
+    if not text:
+        raise ValidationError("Path component cannot be an empty string")
+    return text
+
+
 class OperandReader(ABC):
     """Reads the operands of one clause. Clauses differ only in the operators and functions that they take.
 
@@ -73,12 +77,14 @@ class OperandReader(ABC):
     Attributes:
         parameters: The request's parameters.
         operators: How many operators and functions have been read.
+        functions: Those that are operands, each after its arguments; None for one that was not read whole.
     """
 
     def __init__(self, parameters: Parameters) -> None:
         """Begin a clause."""
         self.parameters = parameters
         self.operators = 0
+        self.functions: list[Function | None] = []
 
     def operand(self, expression: Expression, depth: int) -> Operand:
         """Read an operand that is inside `depth` operators, using one stack frame per level."""
@@ -98,12 +104,9 @@ class OperandReader(ABC):
         if isinstance(expression, FunctionCall):
             self.check_name(expression)
         function = Function(name, tuple(arguments))
-        self.count(function if depth <= EXPRESSION_OPERATORS_MAX else None)
-        return function
-
-    def count(self, _function: Function | None = None, /) -> None:
-        """Count an operator, which comes along if it is an operand and was read whole."""
         self.operators += 1
+        self.functions.append(function if depth <= EXPRESSION_OPERATORS_MAX else None)
+        return function
 
     @abstractmethod
     def operator(self, expression: Expression) -> tuple[str, tuple[Expression, ...]]:

@@ -111,6 +111,7 @@ _SCALARS: Final = {
     TokenType.NULL: "NULL",
     TokenType.MISSING: "MISSING",
 }
+_END: Final = TokenType.END
 _NAMES: Final = (TokenType.IDENTIFIER, TokenType.QUOTED)
 _ATOMS: Final = (*_NAMES, TokenType.PARAMETER, *_SCALARS)
 _OPERATORS: Final = (TokenType.OPERATOR, TokenType.STAR)
@@ -118,6 +119,8 @@ _SUFFIXES: Final = (TokenType.DOT, TokenType.LEFT_BRACKET, TokenType.LEFT_PAREN)
 """What makes a path or a call of the token before it."""
 _ANY: Final = 0
 """The precedence below that of all operators."""
+_ALL: Final = max(_PRECEDENCE.values())
+"""The precedence above which no operator binds."""
 
 _T = TypeVar("_T")
 _Rule: TypeAlias = Generator[int, Expression, _T]
@@ -146,34 +149,34 @@ class _Parser:
     def __init__(self, text: str) -> None:
         self.tokens = tokenise(text)
         self.index = 0
+        self.token = self.tokens[0]
         self.parameters = 0
 
     # --- tokens
-
-    @property
-    def token(self) -> Token:
-        return self.tokens[self.index]
 
     def fail(self, detail: str) -> NoReturn:
         raise not_well_formed(detail)
 
     def next(self) -> Token:
-        token = self.tokens[self.index]
-        self.index += 1
+        """Consume the current token. The last one, of type END, stays."""
+        token = self.token
+        if token.type is not _END:
+            self.index += 1
+            self.token = self.tokens[self.index]
         return token
 
     def is_keyword(self, *words: str) -> bool:
-        return self.token.type is TokenType.KEYWORD and self.token.text in words
+        return self.token.text in words and self.token.type is TokenType.KEYWORD
 
     def take_keyword(self, *words: str) -> bool:
         if self.is_keyword(*words):
-            self.index += 1
+            self.next()
             return True
         return False
 
     def take(self, kind: TokenType) -> bool:
         if self.token.type is kind:
-            self.index += 1
+            self.next()
             return True
         return False
 
@@ -187,7 +190,7 @@ class _Parser:
             TokenType.OPERATOR,
         ):
             self.fail(f"Expected keyword {word.upper()}")
-        self.index += 1
+        self.next()
 
     # --- expressions
 
@@ -214,7 +217,7 @@ class _Parser:
 
     def binding(self, token: Token) -> int:
         """The precedence of a token that follows an operand; `_ANY` if it is no infix operator."""
-        if token.type not in _OPERATORS or token.text == "not":
+        if token.text == "not" or token.type not in _OPERATORS:
             return _ANY
         return _PRECEDENCE.get(token.text, _ANY)
 
@@ -229,19 +232,19 @@ class _Parser:
 
     def atom(self) -> Expression:
         token = self.next()
+        if token.type in _NAMES:
+            return Name(token.text, token.at)
         if token.type is TokenType.PARAMETER:
             self.parameters += 1
             return Parameter(self.parameters - 1, token.at)
-        if token.type in _NAMES:
-            return Name(token.text, token.at)
         return Scalar(_SCALARS[token.type], token.text, token.at)  # type: ignore[arg-type]
 
     def expression(self, precedence: int) -> _Rule[Expression]:
         """Reads as much as operators of a higher precedence hold together."""
         signs = []
-        while self.token.type is TokenType.OPERATOR and self.token.text in ("+", "-"):
+        while self.token.text in ("+", "-") and self.token.type is TokenType.OPERATOR:
             signs.append(self.next())
-        left = yield from self.term()
+        left = self.lone_atom(_ALL) or (yield from self.term())
         if self.token.type in _SUFFIXES:
             left = yield from self.steps(left)
         for sign in reversed(signs):
@@ -254,17 +257,18 @@ class _Parser:
         operator = _NEGATED.get(token.text, token.text)
         operation: Expression
         if operator == "is":
-            self.index += 1
+            self.next()
             operation = Operation("is", (left,), token.at, (yield from self.type_name()))
         elif operator == "in" and self.opens_list(self.index + 1):
-            self.index += 2
+            self.next()
+            self.next()
             elements = yield from self.comma_list()
             self.expect(TokenType.RIGHT_PAREN)
             operation = Operation("in", (left, ListLiteral(elements, token.at)), token.at)
         else:
             if self.tokens[self.index + 1].type in (TokenType.END, TokenType.SEMICOLON):
                 self.fail("Missing right-hand side expression of infix operator")
-            self.index += 1
+            self.next()
             right = yield binding
             operands: tuple[Expression, ...] = (left, right)
             if operator == "between":
@@ -299,7 +303,7 @@ class _Parser:
             TokenType.MISSING,
         ):
             self.fail("Expected type name")
-        self.index += 1
+        self.next()
         if self.take(TokenType.LEFT_PAREN):
             yield from self.comma_list()
             self.expect(TokenType.RIGHT_PAREN)
@@ -310,7 +314,7 @@ class _Parser:
         token = self.token
         if token.type not in _NAMES:
             self.fail("Expected identifier for simple path")
-        self.index += 1
+        self.next()
         return (yield from self.steps(Name(token.text, token.at), simple=True))
 
     def steps(self, root: Expression, *, simple: bool = False) -> _Rule[Expression]:
@@ -318,7 +322,7 @@ class _Parser:
         while True:
             token = self.token
             if token.type is TokenType.DOT:
-                self.index += 1
+                self.next()
                 token = self.token
                 if token.type in _NAMES:
                     steps.append(token.text)
@@ -328,9 +332,9 @@ class _Parser:
                     steps.append(Wildcard(token.at))
                 else:
                     self.fail("Invalid path dot component")
-                self.index += 1
+                self.next()
             elif token.type is TokenType.LEFT_BRACKET:
-                self.index += 1
+                self.next()
                 is_star = self.token.type is TokenType.STAR
                 step = Wildcard(self.next().at) if is_star else (yield _ANY)
                 self.expect(TokenType.RIGHT_BRACKET)
@@ -353,7 +357,7 @@ class _Parser:
             case TokenType.KEYWORD:
                 return (yield from self.keyword_term(token))
             case TokenType.LEFT_PAREN:
-                self.index += 1
+                self.next()
                 elements = yield from self.comma_list()
                 self.expect(TokenType.RIGHT_PAREN)
                 return elements[0] if len(elements) == 1 else ListLiteral(elements, token.at)
@@ -366,10 +370,10 @@ class _Parser:
             case TokenType.LEFT_CURLY:
                 return (yield from self.struct(token))
             case TokenType.OPERATOR if token.text == "not":
-                self.index += 1
+                self.next()
                 return Operation("not", ((yield _PRECEDENCE["not"]),), token.at)
             case TokenType.OPERATOR:
-                self.index += 1
+                self.next()
                 if token.text == "@" and self.token.type in _NAMES:
                     return self.atom()
                 return self.fail("Unexpected operator")
@@ -377,7 +381,7 @@ class _Parser:
                 return self.fail("Unexpected term")
 
     def literal_elements(self, end: TokenType) -> _Rule[tuple[Expression, ...]]:
-        self.index += 1
+        self.next()
         if self.take(end):
             return ()
         elements = yield from self.comma_list()
@@ -385,7 +389,7 @@ class _Parser:
         return elements
 
     def struct(self, token: Token) -> _Rule[Expression]:
-        self.index += 1
+        self.next()
         if self.take(TokenType.RIGHT_CURLY):
             return StructLiteral((), token.at)
         fields: list[tuple[Expression, Expression]] = []
@@ -405,7 +409,7 @@ class _Parser:
         if self.token.type is TokenType.STAR:
             if name.text.lower() != "count":
                 self.fail(f"{name.text}(*) is not allowed")
-            self.index += 1
+            self.next()
             arguments: tuple[Expression, ...] = ()
         else:
             self.take_keyword("distinct", "all")
@@ -439,11 +443,12 @@ class _Parser:
 
     def keyword_call(self, token: Token) -> _Rule[Expression]:
         if token.text in _FUNCTION_KEYWORDS:
-            self.index += 1
+            self.next()
             if self.take(TokenType.LEFT_PAREN):
                 return (yield from self.call(token))
         elif token.text == "date" and self.tokens[self.index + 1].type is TokenType.STRING:
-            self.index += 2
+            self.next()
+            self.next()
             return DateLiteral(token.at)
         return self.fail(
             "Unexpected term"
@@ -457,12 +462,13 @@ class _Parser:
         """Reads an alias, if there is one."""
         start = self.index
         has_no_keyword = self.token.type in _NAMES
-        self.index += has_no_keyword
+        if has_no_keyword:
+            self.next()
         for word in ("at", "by") if has_no_keyword else ("as", "at", "by"):
             if self.take_keyword(word):
                 if self.token.type not in _NAMES:
                     self.fail(f"Expected identifier for {word.upper()}-alias")
-                self.index += 1
+                self.next()
         return self.index > start
 
     def where(self) -> _Rule[Expression | None]:
@@ -474,7 +480,7 @@ class _Parser:
         token = self.token
         if token.type is not TokenType.KEYWORD or token.text not in _RETURNED:
             self.fail("Expected ( MODIFIED | ALL ) ( NEW | OLD ) in each returning element.")
-        self.index += 1
+        self.next()
         self.expect(TokenType.STAR)
         return token.text
 
@@ -573,7 +579,7 @@ class _Parser:
                 target = yield from self.simple_path()
                 if self.token.text != "=" or self.token.type is not TokenType.OPERATOR:
                     self.fail("Expected '='")
-                self.index += 1
+                self.next()
                 assignments.append(Assignment(target, (yield _ANY)))
                 if not self.take(TokenType.COMMA):
                     break

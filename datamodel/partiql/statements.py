@@ -245,7 +245,7 @@ def checked_condition(
         return None, ()
     tree = condition_of(expression, parameters)
     try:
-        nested = check_tree(tree).nested_attributes
+        nested = check_tree(tree)
         if isinstance(tree, Function) and tree.name == "size":
             raise ValidationError(NO_BOOLEAN)
         if not is_plain(tree):
@@ -423,27 +423,21 @@ def _update(tree: UpdateStatement, parameters: Parameters) -> Update:
     )
     if len(actions) > 1:
         _check_paths([action.path for action in actions])
-    if reader.fault is not None:
-        raise reader.fault
     writer = ExpressionWriter()
-    text = writer.update(actions)
     try:
-        update = read_update(text, writer.names)
-        update.check_values(writer.values)
+        try:
+            update = read_update(writer.update(actions), writer.names)
+            update.check_values(writer.values)
+        except ValidationError:
+            reader.check_operators()  # an expression names its last fault, a statement its first
+            raise
     except ValidationError as error:
         raise _without_member(error) from error
     return Update(table, actions, where, tree.returning, (*update.nested_attributes, *nested))
 
 
 class _AssignedReader(OperandReader):
-    """Reads the right sides of SET.
-
-    Attributes:
-        fault: The first operator with wrong operands, or the first too many. The service reports it after the
-            faults of all values and paths.
-    """
-
-    fault: ValidationError | None = None
+    """Reads the right sides of SET."""
 
     def operator(self, expression: Expression) -> tuple[str, tuple[Expression, ...]]:
         if isinstance(expression, Operation):
@@ -464,25 +458,24 @@ class _AssignedReader(OperandReader):
             raise ValidationError(f"Unsupported token in expression: {call.name} at {call.at}")
         raise unrecognised(call)
 
-    def count(self, function: Function | None = None, /) -> None:
-        self.operators += 1
-        if self.fault is None and function is not None:
-            try:
+    def check_operators(self) -> None:
+        """Refuse the first operator that has wrong operands, or is one too many."""
+        for number, function in enumerate(self.functions, 1):
+            if function is not None:
                 check_function(function)
-            except ValidationError as error:
-                self.fault = _without_member(error)
-        if self.fault is None and (function is None or self.operators > EXPRESSION_OPERATORS_MAX):
-            self.fault = ValidationError(TOO_MANY_OPERATORS)
+            if function is None or number > EXPRESSION_OPERATORS_MAX:
+                raise ValidationError(TOO_MANY_OPERATORS)
 
 
 def _assignment(path: Path, value: Expression, reader: _AssignedReader) -> Action:
     if isinstance(value, FunctionCall) and value.name in ("set_add", "set_delete"):
         return _set_change(path, value, reader.parameters)
-    match reader.operand(value, 0):
-        case Function(name="+" | "-" as operator, arguments=(left, right)):
-            return Action("SET", path, Arithmetic(operator, left, right))
-        case operand:
-            return Action("SET", path, operand)
+    operand = reader.operand(value, 0)
+    if isinstance(operand, Function) and operand.name in ("+", "-") and len(operand.arguments) == 2:
+        return Action(
+            "SET", path, Arithmetic("+" if operand.name == "+" else "-", *operand.arguments)
+        )
+    return Action("SET", path, operand)
 
 
 def _set_change(path: Path, call: FunctionCall, parameters: Parameters) -> Action:
