@@ -4,6 +4,7 @@ import asyncio
 import json
 import random
 import threading
+from collections import Counter
 from contextlib import asynccontextmanager, closing
 from itertools import count
 
@@ -125,11 +126,13 @@ async def test_no_fault_skips_or_reorders_a_change(broker, configure, monkeypatc
         (END_TRANSACTION, "hidden"),
     ]
     chance.shuffle(faults)
+    requests = Counter()
 
     def strike(api, _client):
         broker.refusals.pop(api, None)
         fault = next((each for each in faults if each[0] == api), None)
-        if fault is None or (api != INIT_PRODUCER_ID and chance.random() < 0.5):
+        requests[api] += 1
+        if fault is None or requests[api] % 2:  # some transactions pass in between
             return False
         faults.remove(fault)
         if fault[1] == "refused":

@@ -6,7 +6,7 @@ from admin.triggers.delivery.lane import Lane
 from admin.triggers.delivery.reader import Reader
 from admin.triggers.delivery.sender import Sender
 from admin.triggers.owner import Owner
-from admin.triggers.targets.destinations import Destination
+from admin.triggers.targets.destinations import KinesisStream
 from storagenode.workers.streams.destinations import DestinationBacklogs
 from tests.simulation.patching import rewritten
 
@@ -48,9 +48,7 @@ MUTATIONS = {
     "stored positions are not read": rewritten(
         Delivery, "load", "(origin, _series(self._conversions))", "(origin,)"
     ),
-    "a request has two changes of an item": rewritten(
-        Destination, "send", "setdefault(change.key,", "setdefault(change,"
-    ),
+    "a request has two changes of an item": (KinesisStream, "keeps_order", True),
 }
 ENDING_MUTATIONS = {
     "a reader finishes without looking at its stream's end": rewritten(
