@@ -34,6 +34,7 @@ from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX, check_target
 from cli.templates.contents import Note
 from cli.templates.errors import SeedError
 from cli.templates.inputs import Inputs, parameters_of
+from cli.templates.properties import NOT_FOLLOWED
 from runtime.settings.general import ACCOUNT_ID
 
 EXIT_DRIFT: Final = 3
@@ -185,7 +186,7 @@ class _Run:
             if losses := "; and ".join(filter(None, (self._loss(plan, it) for it in steps))):
                 flag = f"--accept-loss {plan.name}"
                 demand_consent(f"{plan.name}: the plan will {losses}", flag, err, is_given=False)
-            self._gaps += _unprotected_replicas(plan)
+            self._gaps += [*_unprotected_replicas(plan), *_not_followed(plan, self._left_out)]
         self._say("")
         self._say("Carrying out the plan:")
         for plan in pending:
@@ -280,6 +281,15 @@ def _read(
     if not templates.tables and not options.deletes:
         raise CommandFailed("the files have no template with a table")
     return templates, [each for each in warnings if not isinstance(each, Note)]
+
+
+def _not_followed(plan: Plan, left_out: list[LeftOut]) -> list[str]:
+    """Name the properties by which CloudFormation would fill a table that the plan creates."""
+    if plan.wanted is None or plan.live.table is not None:
+        return []
+    listed = {each.what for each in left_out}
+    paths = {f"{plan.wanted.resource}.{name}": lack for name, lack in NOT_FOLLOWED.items()}
+    return [f"{path}: {lack}" for path, lack in paths.items() if path in listed]
 
 
 def _check_names(templates: Templates, options: Options, only: list[str]) -> None:

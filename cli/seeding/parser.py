@@ -63,7 +63,7 @@ def add_seed(commands: Any) -> None:
         parser,
         "--if-exists",
         "if the cluster has a table that the files define, or another item under one of their keys: change"
-        " nothing at all (fail, the default), leave that out (skip), or overwrite the items (write)",
+        " nothing at all (fail, the default), leave that out (skip), or overwrite and delete the items (write)",
         choices=("fail", "skip", "write"),
         default="fail",
     )

@@ -21,6 +21,7 @@ from cli.templates.files import (
     split_name,
 )
 from cli.templates.inputs import Inputs
+from cli.templates.places import Start
 from cli.templates.values import Value, kind_of
 from datamodel.files.export_layout import ROOT, SUMMARY
 
@@ -180,7 +181,7 @@ class _Reader:
 
     def _add_pipeline_export(self, folder: Path, manifest: Any, paths: list[Path]) -> list[Path]:
         """Read an export of AWS Data Pipeline or Amazon EMR. Returns the other paths of its folder."""
-        entries = Value(manifest, folder / "manifest")["entries"].elements()
+        entries = Value(manifest, Start(folder / "manifest"))["entries"].elements()
         listed = [each["url"].text().rpartition("/")[2] for each in entries]
         # Its folder is named after the time, below one that the user has named.
         names = (folder.resolve().name, folder.resolve().parent.name)
@@ -238,15 +239,15 @@ class _Reader:
             if not document.is_yaml and is_request(value) and value != {"Resources": []}:
                 others.append(document)
             elif stacks.is_template(value):
-                stacks.Stack(value, file, deployment).add_tables()
+                stacks.Stack(document.placed(), file, deployment).add_tables()
             elif (is_alone or document.is_yaml) and serverless.is_service(value):
-                serverless.add_service(value, file, deployment)
+                serverless.add_service(document.placed(), file, deployment)
             elif is_alone and stacks.is_assembly(value):
-                stacks.add_assembly(value, file, deployment)
+                stacks.add_assembly(document.placed(), file, deployment)
             elif document.is_yaml:
                 raise UnknownKind(document.place, f"YAML that is no template: {kind_of(value)}")
             elif workbench.is_model(value):
-                contents.add(workbench.read_model(Value(value, file)))
+                contents.add(workbench.read_model(document))
             else:
                 others.append(document)
         if others:

@@ -106,6 +106,9 @@ def _protect(seed: Seed, inputs: Inputs, waived: Sequence[str]) -> _Protections:
         step_of(it.place, it.table, found[it.table].creation() | json.loads(it.body))
         for it in seed.tables
     ]
+    # Reading the protections may have added to the parts' warnings.
+    later = (each for part in seed.parts for each in part.warnings)
+    seed.warnings = list(dict.fromkeys((*seed.warnings, *later)))
     return found
 
 
@@ -179,10 +182,15 @@ def _load(
     existing = {name: table for name in items if (table := look_up(name)) is not None}
     taken = [name for name in defined if name in existing]
     if taken and flags.if_exists == "fail":
+        deletes = sum(step.is_delete for name in existing for step in items[name])
+        loss = f", which also deletes the items under {counted(deletes, 'key')}" if deletes else ""
         raise CommandFailed(
             f"{target.url} already has {', '.join(taken)}, so nothing was changed: "
-            "give --if-exists skip or --if-exists write"
+            f"give --if-exists skip or --if-exists write{loss}"
         )
+    # An existing table keeps its settings, which `quorate apply` may have given it.
+    kept = {each for name in taken for each in seed.definitions[name].left_to_apply}
+    seed.warnings = [each for each in seed.warnings if each not in kept]
     skipped = taken if flags.if_exists == "skip" else []
     keys = {
         name: _keys(defined.get(name), existing.get(name)) for name in items if name not in skipped
@@ -230,15 +238,18 @@ def _load(
         if (expiry := expiries.get(name)) is not None and _differs(target, expiry):
             _send(target, "UpdateTimeToLive", expiry)
             print(f"{name}: time to live set", file=out)
-        if steps:
-            writer = Writer(target, name, list(keys[name]), None, err)
-            requests = ((delete_request if it.is_delete else put_request)(it.body) for it in steps)
-            writer.write_all(requests, PARALLEL)
-            refused = f", {writer.refused} REFUSED" if writer.refused else ""
-            print(
-                f"{name}: {counted(writer.written, 'item')} written{refused}", file=out, flush=True
-            )
-            is_whole &= not writer.refused
+        # No two steps have one key, so their order does not matter.
+        for is_delete, request_of, noun, done in (
+            (False, put_request, "item", "written"),
+            (True, delete_request, "key", "deleted"),
+        ):
+            if bodies := [step.body for step in steps if step.is_delete == is_delete]:
+                writer = Writer(target, name, list(keys[name]), None, err)
+                writer.write_all(map(request_of, bodies), PARALLEL)
+                refused = f", {writer.refused} REFUSED" if writer.refused else ""
+                count = counted(writer.written, noun)
+                print(f"{name}: {count} {done}{refused}", file=out, flush=True)
+                is_whole &= not writer.refused
     return is_whole
 
 
@@ -274,7 +285,7 @@ def _without_overwriting(
     except Refused as refusal:
         if refusal.code != "AccessDeniedException":
             raise
-        loss = f"this key may not read {steps[0].table}, so the seed may overwrite items there"
+        loss = f"this key may not read {steps[0].table}, so the seed may overwrite or delete items there"
     else:
         if not taken:
             return steps
@@ -285,6 +296,8 @@ def _without_overwriting(
             f"the seed would overwrite or delete {counted(len(taken), 'item')} that {steps[0].table} has,"
             f" as with {next(iter(taken)).place}"
         )
+        if deletes := [step for step in taken if step.is_delete]:
+            loss += f"; it would delete {len(deletes)} of them, as with {deletes[0].place}"
     demand_consent(loss, "--if-exists write", err, is_given=False)
     return steps
 
@@ -348,6 +361,10 @@ def _last_of_each_key(steps: Iterable[Step], keys: Mapping[str, str]) -> list[St
                 raise SeedError(
                     step.place, f"the key {name!r} needs a value of type {kind}; found {found}"
                 )
+        if step.is_delete and (others := members.keys() - keys.keys()):
+            raise SeedError(
+                step.place, f"the key to delete has {min(others)!r}, which is no key attribute"
+            )
         last[tuple(item[name][kind] for name, kind in keys.items())] = step
     return list(last.values())
 

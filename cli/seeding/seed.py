@@ -7,18 +7,19 @@ from typing import Any, Final
 
 from cli.templates.contents import Contents, Items, Note, Step, Table
 from cli.templates.errors import SeedError
+from cli.templates.places import Place
 from datamodel.items.items import Item, encode_item
 
 _NO_SUCH_KEY: Final = ("kms.model.NotFoundException", "kms.model.InvalidArnException")
 """How CreateTable says that KMS does not have a key."""
 
 
-def write_of(place: str, table: str, item: Item, *, is_delete: bool = False) -> Step:
+def write_of(place: Place | str, table: str, item: Item, *, is_delete: bool = False) -> Step:
     """The step that puts a normal item, or deletes the one with a normal key."""
     return Step(place, table, encode_item(item), is_delete)
 
 
-def step_of(place: str, table: str, value: Any) -> Step:
+def step_of(place: Place | str, table: str, value: Any) -> Step:
     """The step that sends a decoded request. Raises `SeedError` if that is no JSON."""
     try:
         return Step(place, table, json.dumps(value, allow_nan=False).encode())
@@ -56,6 +57,10 @@ class Seed:
         self._exists = exists
         self.definitions: dict[str, Table] = {}
         self._define([table for part in parts for table in part.tables])
+        self.warnings += (each for it in self.definitions.values() for each in it.left_to_apply)
+        pages = [page for part in parts for page in part.pages]
+        ended = {table for table, warning in pages if not warning}
+        self.warnings += (Note(it) for table, it in dict(pages).items() if table not in ended)
         self.tables = [step_of(it.place, name, it.request) for name, it in self.definitions.items()]
         self.expiries = [step for part in parts for step in part.expiries]
         for step in self.expiries:

@@ -2,18 +2,36 @@
 
 from typing import Any, Final
 
-from cli.seeding.items import typed_items
+from cli.seeding.items import model_items
+from cli.seeding.members import unknown_members
 from cli.seeding.seed import write_of
 from cli.templates.contents import Contents, Items, Table
 from cli.templates.errors import SeedError
-from cli.templates.values import Value
+from cli.templates.files import Document
+from cli.templates.properties import known
+from cli.templates.values import Value, kind_of
 
 _PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}
 _THROUGHPUT: Final = {"ReadCapacityUnits": int, "WriteCapacityUnits": int}
-_OF_A_TABLE: Final = (
-    *("TableName", "KeyAttributes", "GlobalSecondaryIndexes", "TableData", "TableFacets"),
-    *("BillingMode", "ProvisionedCapacitySettings", "NonKeyAttributes"),
+_KEY: Final = known("AttributeName AttributeType")
+_KEYED: Final = known(
+    "",
+    KeyAttributes=known("", PartitionKey=_KEY, SortKey=_KEY),
+    # Workbench gives auto scaling to each new model. It changes only capacity.
+    ProvisionedCapacitySettings=known(
+        "AutoScalingRead AutoScalingWrite", ProvisionedThroughput=dict.fromkeys(_THROUGHPUT)
+    ),
 )
+_OF_THE_EDITOR: Final = known("NonKeyAttributes DataAccess SampleDataFormats")
+"""What only Workbench's own views need."""
+_TABLE: Final = known(
+    "TableName TableData BillingMode",
+    GlobalSecondaryIndexes=known("IndexName", Projection=dict.fromkeys(_PROJECTION)) | _KEYED,
+    TableFacets=known("FacetName KeyAttributeAlias TableData") | _OF_THE_EDITOR,
+    **_KEYED,
+    **_OF_THE_EDITOR,
+)
+_MODEL: Final = known("ModelName ModelMetadata", DataModel=_TABLE)
 
 
 def is_model(value: Any) -> bool:
@@ -25,26 +43,29 @@ def is_model(value: Any) -> bool:
             return False
 
 
-def read_model(model: Value) -> Contents:
+def read_model(model: Document) -> Contents:
     """What a data model holds. Raises `SeedError`."""
-    contents = Contents()
-    for table in model["DataModel"].elements():
-        table.check_spelling(_OF_A_TABLE)
+    contents = Contents(warnings=list(unknown_members(model.value, _MODEL, model.place)))
+    for table in Value(model.value, model.place)["DataModel"].elements():
+        table.check_spelling(_TABLE)
         name = table["TableName"].text()
         contents.tables.append(Table(table.place, {"TableName": name, **_creation(table)}))
         found = [
-            (item.place, item.get())
+            (item.at, item.get())
             for part in (table, *table["TableFacets"].elements())
             for item in part["TableData"].elements()
         ]
-        steps = [write_of(place, name, item) for place, item in typed_items(found)]
+        steps = [write_of(place, name, item) for place, item in model_items(found, contents.warn)]
         contents.items.append(Items((name,), steps))
     return contents
 
 
 def _creation(table: Value) -> dict[str, Any]:
     types: dict[str, str] = {}
-    units = _units(table) if table["BillingMode"].get() == "PROVISIONED" else {}
+    if (mode := table["BillingMode"].get()) not in (None, "", "PROVISIONED", "PAY_PER_REQUEST"):
+        problem = f"expected PROVISIONED or PAY_PER_REQUEST, found {kind_of(mode)}"
+        raise SeedError(table["BillingMode"].place, problem)
+    units = _units(table) if mode == "PROVISIONED" else {}
     request = {"KeySchema": _key_schema(table, types), **units}
     request["BillingMode"] = "PROVISIONED" if units else "PAY_PER_REQUEST"
     indexes = [
@@ -74,7 +95,7 @@ def _key_schema(part: Value, types: dict[str, str]) -> list[dict[str, str]]:
     keys, schema = part["KeyAttributes"], []
     roles = {"PartitionKey": "HASH", "SortKey": "RANGE"}
     if unknown := keys.members().keys() - roles.keys():
-        raise SeedError(keys.place, f"unexpected member {min(unknown)!r}")
+        raise SeedError(keys.place_of(min(unknown)), f"unexpected member {min(unknown)!r}")
     for member, role in roles.items():
         key = keys[member]
         if role == "RANGE" and not key.get():

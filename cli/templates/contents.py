@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cli.templates.places import Place
 from cli.templates.values import Value
 
 
@@ -17,7 +18,7 @@ class Note(str):
 class Step(NamedTuple):
     """One request to send: its place in the files, its table, and its JSON, which for a delete is a key."""
 
-    place: str
+    place: Place | str
     table: str
     body: bytes
     is_delete: bool = False
@@ -57,9 +58,10 @@ class Table(NamedTuple):
         identity: Tells it from all other tables of templates, also if its file is nested twice.
         earlier_name: The name that releases up to 0.12 gave it, if that is another.
         description: What DescribeTable has said of it, if the definition comes from that.
+        left_to_apply: Warnings of settings that a seed does not give it, and `quorate apply` does.
     """
 
-    place: str
+    place: Place | str
     request: dict[str, Any]
     expiry: str | None = None
     aliases: tuple[str, ...] = ()
@@ -68,6 +70,7 @@ class Table(NamedTuple):
     identity: str = ""
     earlier_name: str | None = None
     description: dict[str, Any] | None = None
+    left_to_apply: tuple[str, ...] = ()
 
     @property
     def is_from_template(self) -> bool:
@@ -100,7 +103,8 @@ class Contents:
 
     `expiries` are UpdateTimeToLive requests. `resources` are those of templates that make no table, whatever their
     Condition says. `stacks` return the names of the templates' stacks, as `Resource.stack` does. `slip_reasons`
-    name what may be a slip in a template, outside its tables.
+    name what may be a slip in a template, outside its tables. `pages` has the table of each answer of Scan or
+    Query, and a warning if that answer has a next page.
     """
 
     tables: list[Table] = field(default_factory=list)
@@ -110,6 +114,7 @@ class Contents:
     resources: list[Resource] = field(default_factory=list)
     stacks: list[Callable[[], str]] = field(default_factory=list)
     slip_reasons: list[str] = field(default_factory=list)
+    pages: list[tuple[str, str]] = field(default_factory=list)
 
     def add(self, other: "Contents") -> None:
         """Append what another part of the file holds."""
@@ -120,3 +125,9 @@ class Contents:
         self.resources += other.resources
         self.stacks += other.stacks
         self.slip_reasons += other.slip_reasons
+        self.pages += other.pages
+
+    def warn(self, warning: str) -> None:
+        """Add a warning, once. A template's value may be evaluated many times."""
+        if warning not in self.warnings:
+            self.warnings.append(warning)

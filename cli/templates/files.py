@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from cli.templates.errors import SeedError
-from cli.templates.values import ExactFloat
+from cli.templates.places import Place, Start, json_members, placed
+from cli.templates.values import ExactFloat, is_same
 from datamodel.files.decompression import compression_of
 
 _NOT_SPACE: Final = re.compile(r"[^\s\ufeff]")  # joined files have byte order marks inside
@@ -18,14 +19,22 @@ _SUFFIX: Final = re.compile(
     r"\.(json|jsonl|ndjson|ion|ya?ml|template|dynamoschema|dynamodata)(\.gz)?$", re.IGNORECASE
 )
 JSON_SUFFIXES: Final = ("json", "jsonl", "ndjson")
+_TOO_DEEP: Final = "the document is nested too deeply"
 
 
 class Document(NamedTuple):
-    """A decoded value, with `FILE:LINE` of its start. In YAML, every scalar but null is a string."""
+    """A decoded value, with its place. In YAML, every scalar but null is a string."""
 
     value: Any
-    place: str
+    place: Place
     is_yaml: bool = False
+
+    def placed(self) -> Any:
+        """The value with objects that know their places. Raises `SeedError`."""
+        try:
+            return placed(self.value, self.place)
+        except RecursionError:
+            raise SeedError(self.place, _TOO_DEEP) from None
 
 
 def split_name(file: Path) -> tuple[str, str]:
@@ -83,7 +92,7 @@ class Files:
         self.included.add(file.resolve())
         if len(documents) > 1:
             raise SeedError(documents[1].place, "expected one document in this file")
-        return documents[0].value
+        return documents[0].placed()
 
 
 def decode(content: bytes, file: Path) -> str:
@@ -115,28 +124,58 @@ def parse(text: str, file: Path) -> list[Document]:
             raise
     from cli.templates.yaml_values import read_yaml  # JSON seeds start faster without
 
-    found = [Document(value, f"{file}:{line}", True) for line, value in read_yaml(text, file)]
+    found = [Document(value, place, True) for place, value in read_yaml(text, file)]
     if not found:
         raise SeedError(file, "the file is empty")
     return found
 
 
 def _json_documents(text: str, file: Path) -> Iterator[Document]:
-    decoder = json.JSONDecoder(object_pairs_hook=_unique_members, parse_float=ExactFloat)
-    line, start, end = 1, 0, 0
+    conflicts: list[tuple[dict[str, Any], str]] = []
+
+    def to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        members = dict(pairs)
+        if len(members) < len(pairs):
+            conflicts.extend(
+                (members, name) for name, it in pairs if not is_same(it, members[name])
+            )
+        return members
+
+    decoder = json.JSONDecoder(object_pairs_hook=to_object, parse_float=ExactFloat)
+    line, start, end, members = 1, 0, 0, json_members(text)
     while found := _NOT_SPACE.search(text, end):
         line += text.count("\n", start, found.start())
-        start, place = found.start(), f"{file}:{line}"
+        start, place = found.start(), Start(file, line)
         try:
             value, end = decoder.raw_decode(text, start)
         except json.JSONDecodeError as error:
-            place = f"{file}:{error.lineno}:{error.colno}"
-            raise SeedError(place, f"invalid JSON: {_cause(error)}") from error
+            at = f"{file}:{error.lineno}:{error.colno}"
+            raise SeedError(at, f"invalid JSON: {_cause(error)}") from error
         except RecursionError as error:
-            raise SeedError(place, "the document is nested too deeply") from error
+            raise SeedError(place, _TOO_DEEP) from error
         except ValueError as error:
             raise SeedError(place, error) from error
+        if text.find("\n", start, end) >= 0:
+            place = Start(file, line, (start, line), members)
+        if conflicts:
+            raise _conflict(value, place, conflicts)
         yield Document(value, place)
+
+
+def _conflict(value: Any, start: Place, conflicts: list[tuple[dict[str, Any], str]]) -> SeedError:
+    """The error for the first of the objects that have a member with two values."""
+    names = {id(members): name for members, name in reversed(conflicts)}
+    name, place, pending = conflicts[0][1], start, [(value, start)]
+    while pending:
+        value, at = pending.pop()
+        if id(value) in names:
+            name = names[id(value)]
+            place = at / name
+            break
+        if isinstance(value, dict | list):
+            inner = value.items() if isinstance(value, dict) else enumerate(value)
+            pending += reversed([(each, at / step) for step, each in inner])
+    return SeedError(place, f"an object has the member {name!r} twice, with different values")
 
 
 def _cause(error: json.JSONDecodeError) -> str:
@@ -150,12 +189,3 @@ def _cause(error: json.JSONDecodeError) -> str:
     if found.startswith(("]", "}")) and error.doc[: error.pos].rstrip().endswith(","):
         return f"remove the comma before {found[0]!r}"
     return f"{error.msg}, found {found!r}" if found else error.msg
-
-
-def _unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    members = {}
-    for name, value in pairs:
-        if name in members:
-            raise ValueError(f"an object has the member {name!r} twice")
-        members[name] = value
-    return members

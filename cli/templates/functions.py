@@ -56,12 +56,16 @@ class Functions(ABC):
             raise Unusable(f"expected a list, found {kind_of(value)}")
         return value
 
+    def _follow(self, name: str) -> Any:
+        with self._inputs.evaluating(self, name):
+            return self.reference(name)
+
     def _call(self, function: str, argument: Any) -> Any:
         match function, argument:
             case "Ref" | "Fn::GetAtt", str():
-                return self.reference(argument)
+                return self._follow(argument)
             case "Fn::GetAtt", [_, _, *_]:
-                return self.reference(".".join(map(self._text, argument)))
+                return self._follow(".".join(map(self._text, argument)))
             case "Fn::ImportValue", str():
                 return self.imported(argument)
             case ("Fn::Sub", str(text)) | ("Fn::Sub", [str(text)]):
@@ -130,7 +134,8 @@ class Functions(ABC):
         conditions = self.section("Conditions")
         if condition not in conditions:
             raise Unusable(f"the template has no condition {condition!r}")
-        return self._truth(conditions[condition])
+        with self._inputs.evaluating(self, f"the condition {condition}"):
+            return self._truth(conditions[condition])
 
     def _truth(self, raw: Any) -> bool:
         value = self.evaluate(raw)

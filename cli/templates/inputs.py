@@ -1,6 +1,7 @@
 """What templates get from outside, and the limits of their evaluation."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -11,6 +12,10 @@ STEPS_MAX: Final = 1_000_000
 TEXT_LENGTH_MAX: Final = 1 << 16
 """Maximum length of the result of a function or variable."""
 _EMPTY: Final = " is empty"
+
+
+class Cycle(Unusable):
+    """A value needs itself. The message names all on the way."""
 
 
 @dataclass(slots=True)
@@ -35,6 +40,7 @@ class Inputs:
         fallbacks: What evaluations have missed and gone on without, in words.
         defaults: Those of the fallbacks that are the plain default of a declared parameter.
         steps: Evaluations so far.
+        under_way: The names that are being evaluated, each with its scope, the outermost first.
     """
 
     region: str
@@ -53,6 +59,7 @@ class Inputs:
     fallbacks: set[str] = field(default_factory=set)
     defaults: set[str] = field(default_factory=set)
     steps: int = 0
+    under_way: list[tuple[Hashable, str]] = field(default_factory=list)
 
     def given(self, name: str, default: str | None = None, found: str | None = None) -> str | None:
         """The user's value for a name, or else the one `found` in the environment, if there is one.
@@ -73,6 +80,18 @@ class Inputs:
         if (value := self.given(name)) is None:
             raise Unusable(f"{problem}: give {self.flag} {name}=VALUE")
         return value
+
+    @contextmanager
+    def evaluating(self, scope: Hashable, name: str) -> Iterator[None]:
+        """Mark a variable, reference or condition as being evaluated. Raises `Cycle` if it is already."""
+        if (scope, name) in self.under_way:
+            names = [each for _, each in self.under_way[self.under_way.index((scope, name)) :]]
+            raise Cycle(f"the value refers to itself: {' needs '.join((*names, name))}")
+        self.under_way.append((scope, name))
+        try:
+            yield
+        finally:
+            self.under_way.pop()
 
     def count_step(self) -> None:
         """Count one evaluation. Raises `Unusable` after `STEPS_MAX`."""

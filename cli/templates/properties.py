@@ -6,6 +6,7 @@ Source: the resource schemas of CloudFormation, as cfn-lint 1.51 has them, and S
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from cli.templates.places import line_of
 from cli.templates.tables import GLOBAL_TABLE, SIMPLE_TABLE, TABLE
 from cli.templates.values import Value, is_near
 
@@ -13,72 +14,72 @@ SCALABLE_TARGET: Final = "AWS::ApplicationAutoScaling::ScalableTarget"
 SCALING_POLICY: Final = "AWS::ApplicationAutoScaling::ScalingPolicy"
 
 
-def _known(plain: str, **inner: Any) -> dict[str, Any]:
+def known(plain: str, **inner: Any) -> dict[str, Any]:
     """The shape of an object: members that are not looked into, and those with a shape. A list has one shape."""
     return dict.fromkeys(plain.split()) | inner
 
 
-_INSIGHTS: Final = _known("Enabled Mode")
-_POLICY: Final = _known("PolicyDocument")
-_RECOVERY: Final = _known("PointInTimeRecoveryEnabled RecoveryPeriodInDays")
-_SSE: Final = _known("SSEEnabled SSEType KMSMasterKeyId")
-_WARM: Final = _known("ReadUnitsPerSecond WriteUnitsPerSecond")
-_KEYS: Final = [_known("AttributeName KeyType")]
-_TAGS: Final = [_known("Key Value")]
-_PROJECTION: Final = _known("ProjectionType NonKeyAttributes")
-_INDEX: Final = _known("IndexName", KeySchema=_KEYS, Projection=_PROJECTION)
-_TRACKING: Final = _known("TargetValue ScaleInCooldown ScaleOutCooldown DisableScaleIn")
-_CAPACITY: Final = _known(
+_INSIGHTS: Final = known("Enabled Mode")
+_POLICY: Final = known("PolicyDocument")
+_RECOVERY: Final = known("PointInTimeRecoveryEnabled RecoveryPeriodInDays")
+_SSE: Final = known("SSEEnabled SSEType KMSMasterKeyId")
+_WARM: Final = known("ReadUnitsPerSecond WriteUnitsPerSecond")
+_KEYS: Final = [known("AttributeName KeyType")]
+_TAGS: Final = [known("Key Value")]
+_PROJECTION: Final = known("ProjectionType NonKeyAttributes")
+_INDEX: Final = known("IndexName", KeySchema=_KEYS, Projection=_PROJECTION)
+_TRACKING: Final = known("TargetValue ScaleInCooldown ScaleOutCooldown DisableScaleIn")
+_CAPACITY: Final = known(
     "MinCapacity MaxCapacity SeedCapacity", TargetTrackingScalingPolicyConfiguration=_TRACKING
 )
 _THROUGHPUT: Final = {
-    "ProvisionedThroughput": _known("ReadCapacityUnits WriteCapacityUnits"),
-    "OnDemandThroughput": _known("MaxReadRequestUnits MaxWriteRequestUnits"),
+    "ProvisionedThroughput": known("ReadCapacityUnits WriteCapacityUnits"),
+    "OnDemandThroughput": known("MaxReadRequestUnits MaxWriteRequestUnits"),
     "WarmThroughput": _WARM,
 }
 _READS: Final = {
-    "ReadOnDemandThroughputSettings": _known("MaxReadRequestUnits"),
-    "ReadProvisionedThroughputSettings": _known(
+    "ReadOnDemandThroughputSettings": known("MaxReadRequestUnits"),
+    "ReadProvisionedThroughputSettings": known(
         "ReadCapacityUnits", ReadCapacityAutoScalingSettings=_CAPACITY
     ),
 }
 _GLOBAL_THROUGHPUT: Final = _READS | {
-    "WriteOnDemandThroughputSettings": _known("MaxWriteRequestUnits"),
+    "WriteOnDemandThroughputSettings": known("MaxWriteRequestUnits"),
     "WriteProvisionedThroughputSettings": {"WriteCapacityAutoScalingSettings": _CAPACITY},
     "WarmThroughput": _WARM,
 }
-_SHARED: Final = _known(
+_SHARED: Final = known(
     "TableName BillingMode",
-    AttributeDefinitions=[_known("AttributeName AttributeType")],
+    AttributeDefinitions=[known("AttributeName AttributeType")],
     KeySchema=_KEYS,
     LocalSecondaryIndexes=[_INDEX],
     VectorIndexes=[
-        _known(
+        known(
             "IndexName Dimensions DistanceFunction",
-            VectorAttribute=_known("AttributeName"),
+            VectorAttribute=known("AttributeName"),
             Projection=_PROJECTION,
-            SearchSchema=[_known("AttributeName SearchSchemaElementType")],
+            SearchSchema=[known("AttributeName SearchSchemaElementType")],
         )
     ],
-    TimeToLiveSpecification=_known("AttributeName Enabled"),
+    TimeToLiveSpecification=known("AttributeName Enabled"),
     SSESpecification=_SSE,
 )
-_REGIONAL: Final = _known(
+_REGIONAL: Final = known(
     "DeletionProtectionEnabled TableClass",
     Tags=_TAGS,
     ContributorInsightsSpecification=_INSIGHTS,
-    KinesisStreamSpecification=_known("StreamArn ApproximateCreationDateTimePrecision"),
+    KinesisStreamSpecification=known("StreamArn ApproximateCreationDateTimePrecision"),
     PointInTimeRecoverySpecification=_RECOVERY,
     ResourcePolicy=_POLICY,
 )
-_OF_STREAM: Final = _known("", Tags=_TAGS, ResourcePolicy=_POLICY)
-_REPLICA: Final = _known(
+_OF_STREAM: Final = known("", Tags=_TAGS, ResourcePolicy=_POLICY)
+_REPLICA: Final = known(
     "Region",
     GlobalSecondaryIndexes=[
-        _known("IndexName", ContributorInsightsSpecification=_INSIGHTS) | _READS
+        known("IndexName", ContributorInsightsSpecification=_INSIGHTS) | _READS
     ],
     ReplicaStreamSpecification=_OF_STREAM,
-    SSESpecification=_known("KMSMasterKeyId"),
+    SSESpecification=known("KMSMasterKeyId"),
 )
 _PROPERTIES: Final[Mapping[str, Any]] = {
     TABLE: {
@@ -88,7 +89,7 @@ _PROPERTIES: Final[Mapping[str, Any]] = {
         "GlobalSecondaryIndexes": [
             _INDEX | _THROUGHPUT | {"ContributorInsightsSpecification": _INSIGHTS}
         ],
-        "StreamSpecification": _known("StreamViewType StreamEnabled") | _OF_STREAM,
+        "StreamSpecification": known("StreamViewType StreamEnabled") | _OF_STREAM,
     },
     GLOBAL_TABLE: {
         **_SHARED,
@@ -97,35 +98,39 @@ _PROPERTIES: Final[Mapping[str, Any]] = {
         "GlobalTableWitnesses": None,
         "MultiRegionConsistency": None,
         "Replicas": [_REPLICA | _REGIONAL | _READS],
-        "StreamSpecification": _known("StreamViewType StreamEnabled"),
+        "StreamSpecification": known("StreamViewType StreamEnabled"),
     },
-    SIMPLE_TABLE: _known(
+    SIMPLE_TABLE: known(
         "TableName Tags",
-        PrimaryKey=_known("Name Type"),
+        PrimaryKey=known("Name Type"),
         ProvisionedThroughput=_THROUGHPUT["ProvisionedThroughput"],
         PointInTimeRecoverySpecification=_RECOVERY,
         SSESpecification=_SSE,
     ),
-    SCALABLE_TARGET: _known(
+    SCALABLE_TARGET: known(
         "ServiceNamespace ResourceId ScalableDimension MinCapacity MaxCapacity SuspendedState",
         ScheduledActions=[
-            _known("ScheduledActionName Schedule Timezone StartTime EndTime ScalableTargetAction")
+            known("ScheduledActionName Schedule Timezone StartTime EndTime ScalableTargetAction")
         ],
     ),
-    SCALING_POLICY: _known(
+    SCALING_POLICY: known(
         "PolicyName PolicyType ScalingTargetId ServiceNamespace ResourceId ScalableDimension",
-        TargetTrackingScalingPolicyConfiguration=_TRACKING
-        | _known("PredefinedMetricSpecification"),
+        TargetTrackingScalingPolicyConfiguration=_TRACKING | known("PredefinedMetricSpecification"),
     ),
 }
-_ATTRIBUTES: Final = _known(
+_ATTRIBUTES: Final = known(
     "Type Properties Condition DependsOn Metadata DeletionPolicy UpdateReplacePolicy CreationPolicy"
     " UpdatePolicy Connectors IgnoreGlobals Description Version"
 )
-_NOT_APPLIED: Final = _known(
+_NOT_APPLIED: Final = known(
     "ImportSourceSpecification GlobalTableSourceArn GlobalTableSettingsReplicationMode RoleARN"
 )
 """Properties that CloudFormation has, and that are therefore no slips."""
+NOT_FOLLOWED: Final = {
+    "ImportSourceSpecification": "nothing is imported from S3",
+    "GlobalTableSourceArn": "the table is no replica of that source",
+}
+"""Those of them without which a new table lacks items, and what to say of each."""
 
 
 def _names_in(raw: Any) -> set[str]:
@@ -168,12 +173,13 @@ class Oddity(NamedTuple):
     is_misplaced: bool = False
 
 
-def stray_parts(place: object, members: Any, known: Collection[str] = ()) -> list[str]:
-    """Name the members of an object, beside the `known` ones, that look like parts of a table."""
+def stray_parts(file: object, path: str, members: Any, own: Collection[str] = ()) -> list[str]:
+    """Name the members of an object, beside its `own`, that look like parts of a table."""
     return [
-        f"{place}: {name} looks like a part of a table, but has no effect here"
+        f"{line_of(members, name, file)} {path}".rstrip()
+        + f": {name} looks like a part of a table, but has no effect here"
         for name, raw in (members.items() if isinstance(members, dict) else ())
-        if name not in known and (name in _ALL_NAMES or _TELLING & _names_in(raw))
+        if name not in own and (name in _ALL_NAMES or _TELLING & _names_in(raw))
     ]
 
 
@@ -203,7 +209,7 @@ def oddities(kind: str, resource: Value) -> Iterator[Oddity]:
 
 def _unknown(owner: Value, name: str, path: str, lacking: Collection[str]) -> Oddity:
     problem = "does not belong here: check its indentation" if name in _ALL_NAMES else "is unknown"
-    reason = "" if name in _NOT_APPLIED else f"{owner.place}: {name} {problem}"
+    reason = "" if name in _NOT_APPLIED else f"{owner.place_of(name)}: {name} {problem}"
     return Oddity(f"{path}.{name}", reason, name in lacking)
 
 
@@ -222,6 +228,6 @@ def _oddities(value: Value, shape: Any, path: str, lacking: Collection[str]) -> 
         if name not in shape:
             yield _unknown(value, name, path, lacking)
         elif member.is_blank():
-            yield Oddity(f"{path}.{name}", f"{value.place}: {name} has no value")
+            yield Oddity(f"{path}.{name}", f"{value.place_of(name)}: {name} has no value")
         else:
             yield from _oddities(member, shape[name], f"{path}.{name}", lacking)

@@ -7,9 +7,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.templates.contents import Resource
+from cli.templates.contents import Note, Resource
+from cli.templates.dotenv import Dotenv
 from cli.templates.errors import SeedError
-from cli.templates.inputs import joined
+from cli.templates.inputs import Cycle, joined
+from cli.templates.places import Placed, Start, line_of
 from cli.templates.properties import stray_parts
 from cli.templates.stacks import SECTIONS, Deployment, Stack
 from cli.templates.values import Unusable, Value, kind_of, text_of
@@ -22,10 +24,7 @@ _START: Final = re.compile(r"(?<!\\)\$\{(?=[a-z][A-Za-z0-9.]*(?:\(|:(?!:)))")
 _TOKEN: Final = re.compile(r"""\$\{|'[^']*'|"[^"]*"|[(),}]""")
 _SOURCE: Final = re.compile(r"([a-z][A-Za-z0-9.]*)(?:\((.*)\))?\s*(?::(.*))?", re.DOTALL)
 _LITERAL: Final = re.compile(r"true|false|-?[0-9.]+")
-_DOTENV_LINE: Final = re.compile(
-    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*(?:"([^"]*)"|'([^']*)'|([^#\n]*))""",
-    re.MULTILINE,
-)
+_ASKS_FOR_STAGE: Final = re.compile(r"\b(opt|sls|param):stage\b")
 _SECTIONS: Final = ("Parameters", "Mappings", "Conditions", "Resources")
 
 
@@ -44,23 +43,37 @@ def add_service(service: dict[str, Any], file: Path, deployment: Deployment) -> 
     """Add the tables of a service. Raises `SeedError`."""
     variables = _Variables(service, file, deployment)
     deployment.inputs.known.update(("stage", "region"))
-    resources = Value(service, file, variables.expand)["resources"]
+    root = Value(service, Start(file), variables.expand)
+    resources = root["resources"]
     template: dict[str, Any] = {}
     # The framework's own sections begin in lower case, and `custom` may hold anything.
     own = [name for name in service if name[:1].islower() and name != "extensions"]
-    deployment.contents.slip_reasons += stray_parts(file, service, own)
+    deployment.contents.slip_reasons += stray_parts(file, "", service, own)
     for part in resources.elements() if isinstance(resources.get(), list) else [resources]:
         deployment.contents.slip_reasons += stray_parts(
-            part.place, part.get(), (*SECTIONS, "extensions")
+            file, "resources", part.get(), (*SECTIONS, "extensions")
         )
         for name in _SECTIONS:
             template[name] = part[name].get(partial(variables.merge, template.get(name)))
         extensions = partial(variables.merge, template["Resources"])
         template["Resources"] = part["extensions"].get(extensions)
-    deployment = replace(deployment, expand=variables.expand, pseudo=variables.pseudo_parameter)
+    listed = root["provider"]["stackParameters"].elements() if template.get("Parameters") else []
+    passed = {each["ParameterKey"].text(): each["ParameterValue"] for each in listed}
+    deployment = replace(
+        deployment,
+        expand=variables.expand,
+        pseudo=variables.pseudo_parameter,
+        passed={it: passed[it] for it in passed if it not in deployment.inputs.parameters},
+    )
     Stack(template, file, deployment).add_tables()
+    # The plugin Lift makes tables outside `resources`.
+    constructs = service.get("constructs")
+    for name, construct in constructs.items() if isinstance(constructs, dict) else ():
+        if isinstance(construct, dict) and "dynamodb" in str(construct.get("type")):
+            place = f"{line_of(constructs, name, file)} constructs.{name}"
+            deployment.contents.warn(f"{place}: skipped: plugins are not run")
     if deployment.inputs.is_strict:
-        _note_functions(Value(service, file, variables.expand)["functions"], deployment)
+        _note_functions(root["functions"], deployment)
 
 
 def _note_functions(functions: Value, deployment: Deployment) -> None:
@@ -84,6 +97,9 @@ class _Variables:
         self._folder = file.parent
         self._inputs = deployment.inputs
         self._files = deployment.files
+        self._warn = deployment.contents.warn
+        self._file_name = file
+        self._dotenv = Dotenv(service, file.parent, deployment.files, deployment.inputs.environment)
         self._included: dict[Path, Any] = {}
         self._is_choosing_stage = False
 
@@ -103,10 +119,20 @@ class _Variables:
         first, second = self.expand(first), self.expand(second)
         if not isinstance(first, dict) or not isinstance(second, dict):
             return second
-        return first | {name: self.merge(first.get(name), each) for name, each in second.items()}
+        both = first | {name: self.merge(first.get(name), each) for name, each in second.items()}
+        return Placed(both, first.place) if isinstance(first, Placed) else both
 
     def expand(self, raw: Any) -> Any:
         """A value with its variables replaced. The members of an object or list stay as they are."""
+        try:
+            return self._expand(raw)
+        except Cycle as cycle:
+            # The framework refuses such a file too, unless it is given the stage.
+            if _ASKS_FOR_STAGE.search(str(cycle)) and "stage" not in self._inputs.parameters:
+                raise Unusable(f"{cycle}: give {self._inputs.flag} stage=VALUE") from None
+            raise
+
+    def _expand(self, raw: Any) -> Any:
         self._inputs.count_step()
         if not isinstance(raw, str):
             return raw
@@ -114,7 +140,9 @@ class _Variables:
         while found := _START.search(raw, end):
             parts.append(raw[end : found.start()])
             sources, end = _sources(raw, found.end())
-            value = self._first_value(sources, raw[found.start() : end])
+            variable = raw[found.start() : end]
+            with self._inputs.evaluating((self, self._is_choosing_stage), variable):
+                value = self._first_value(sources, variable)
             if (found.start(), end) == (0, len(raw)):
                 return value
             parts.append(text_of(value))
@@ -132,6 +160,8 @@ class _Variables:
         problem = f"{variable} has no value"
         if kind == "self" or kind.startswith("file("):
             raise Unusable(problem)
+        if kind == "env" and (unread := self._unread(address.strip())):
+            problem += f", since {unread}"
         name = address if kind in ("opt", "param") else sources[0]
         return self._inputs.require(text_of(self.expand(name)), problem)
 
@@ -164,15 +194,25 @@ class _Variables:
                 return self._inputs.given("AWS::AccountId") or self._inputs.account_id
             case "strToBool", _:
                 return {"0": "false", "1": "true"}.get(argument, argument.lower())
-            case kind, _:
+            case "env", _:
                 name = text_of(self.expand(source))
-                if self._inputs.is_strict and kind != "env":
-                    # The fallback counts only where AWS has no value, which nobody here knows.
-                    return self._inputs.require(name, f"${{{name}}} is not stored in the files")
-                is_open = kind == "env" and name not in self._inputs.parameters
+                is_open = name not in self._inputs.parameters
                 return self._inputs.given(
-                    name, default, self._environment(address) if is_open else None
+                    name, default, self._environment(address, default) if is_open else None
                 )
+            case _:
+                return self._stored_elsewhere(text_of(self.expand(source)), default)
+
+    def _stored_elsewhere(self, name: str, default: str | None) -> str | None:
+        """The flag's value for a variable such as `ssm:/name`."""
+        # The fallback counts only where AWS has no value, which nobody here knows.
+        problem = f"${{{name}}} is not stored in the files"
+        if self._inputs.is_strict:
+            return self._inputs.require(name, problem)
+        if (value := self._inputs.given(name, default)) is None and default is not None:
+            way = f"give {self._inputs.flag} {name}=VALUE"
+            self._warn(f"{self._file_name}: {problem}, so its fallback is taken: {way}")
+        return value
 
     def _own(self, address: str) -> Any:
         value = self._below(self._service, address)
@@ -204,27 +244,41 @@ class _Variables:
 
     def _parameter(self, name: str) -> Any:
         value = self._inputs.given(name)
-        for stage in (self._stage(), "default") if value is None else ():
+        if value is not None:
+            return value
+        # While the stage is chosen, no stage's own parameters count.
+        for stage in ("default",) if self._is_choosing_stage else (self._stage(), "default"):
             for address in (f"stages.{stage}.params.{name}", f"params.{stage}.{name}"):
                 if (value := self._own(address)) is not None:
                     return value
             self._inputs.fallbacks.add(f"the stage {stage} has no parameter {name}")
         return value
 
-    def _environment(self, name: str) -> str | None:
+    def _environment(self, name: str, default: str | None) -> str | None:
         if name in self._inputs.environment:
             return self._inputs.environment[name]
-        # Version 4 reads these files unasked.
-        is_new = re.match(r"\D*4", str(self._service.get("frameworkVersion")))
-        if not (is_new or str(self._service.get("useDotenv")).lower() == "true"):
+        flag = self._inputs.flag
+        if (found := self._dotenv.find(name, self._stage_of_dotenv)) is None:
+            if default is not None and (unread := self._unread(name)):
+                way = f"give {flag} env:{name}=VALUE"
+                self._warn(
+                    f"{self._file_name}: ${{env:{name}}} takes its fallback, since {unread}: {way}"
+                )
             return None
-        for each in [".env"] if self._is_choosing_stage else [f".env.{self._stage()}", ".env"]:
-            if os.path.isfile(file := self._folder / each):
-                lines = _DOTENV_LINE.findall(self._files.text(file))
-                values = {key: one or other or bare.strip() for key, one, other, bare in lines}
-                if name in values:
-                    return str(values[name])
-        return None
+        file, value = found
+        if default not in (None, value):
+            if self._is_choosing_stage:
+                problem = "is taken for the stage, but the framework chooses that before it reads the file"
+                self._warn(f"{file}: {name} {problem}: give {flag} stage=VALUE")
+            elif self._dotenv.is_assumed:
+                self._warn(Note(f"{file}: {name} is taken, as from version 4 of the framework on"))
+        return value
+
+    def _unread(self, name: str) -> str | None:
+        return self._dotenv.why_unread(name, self._stage_of_dotenv)
+
+    def _stage_of_dotenv(self) -> str | None:
+        return None if self._is_choosing_stage else self._stage()
 
     def _file(self, name: str) -> Any:
         """What a file holds; None if there is no such file."""

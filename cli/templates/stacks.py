@@ -15,7 +15,8 @@ from cli.templates.errors import SeedError
 from cli.templates.files import Files
 from cli.templates.functions import Functions
 from cli.templates.inputs import Inputs
-from cli.templates.properties import is_mistyped, oddities, stray_parts
+from cli.templates.places import Start, line_of
+from cli.templates.properties import NOT_FOLLOWED, is_mistyped, oddities, stray_parts
 from cli.templates.values import Unusable, Value, kind_of, text_of
 from runtime import system
 
@@ -107,7 +108,7 @@ class Stack(Functions):
         super().__init__(deployment.inputs, deployment.expand)
         self._file = file
         self._deployment = deployment
-        self._root = Value(template, file, self.evaluate)
+        self._root = Value(template, Start(file), self.evaluate)
         self._template = template
         self._resources: dict[str, Any] | None = None
         self._nested: dict[str, Stack | None] = {}
@@ -129,7 +130,9 @@ class Stack(Functions):
                 kind = resource["Type"].text()
             except SeedError as error:
                 self._warn(f"{error}; the resource is skipped")
-                slip_reasons += stray_parts(f"{self._file} Resources", {name: raw})
+                slip_reasons += stray_parts(
+                    line_of(self.section("Resources"), name, self._file), "Resources", {name: raw}
+                )
                 passed_over.add(f"{name} (its Type cannot be read)")
                 self._note(name, "", resource)
                 continue
@@ -154,12 +157,12 @@ class Stack(Functions):
 
     def _slip_reasons(self) -> Iterator[str]:
         """Yield what CloudFormation would refuse outside the resources, and may have been meant for a table."""
-        yield from stray_parts(self._file, self._template, SECTIONS)
+        yield from stray_parts(self._file, "", self._template, SECTIONS)
         if isinstance(shared := self._template.get("Globals"), dict):
-            yield from stray_parts(f"{self._file} Globals", shared, ["SimpleTable"])
+            yield from stray_parts(self._file, "Globals", shared, ["SimpleTable"])
             if isinstance(simple := shared.get("SimpleTable"), dict):
                 for name in sorted(simple.keys() - {"SSESpecification"}):
-                    yield f"{self._file} Globals.SimpleTable: {name} has no effect here"
+                    yield f"{line_of(simple, name, self._file)} Globals.SimpleTable: {name} has no effect here"
         for name, passed in self._deployment.passed.items():
             if name not in self.section("Parameters"):
                 yield f"{passed.place}: {self._file.name} has no such parameter"
@@ -181,6 +184,10 @@ class Stack(Functions):
         for macro in named if isinstance(named, list) else [named]:
             if macro not in _KNOWN_TRANSFORMS:
                 self._note(f"Transform {macro}", "", self._root.child(None, "Transform"))
+                # AWS's own transforms add no tables, but for the one that includes a file.
+                if not self._inputs.is_strict and not str(macro).startswith("AWS::"):
+                    place = f"{line_of(self._template, 'Transform', self._file)} Transform"
+                    self._warn(f"{place}: {macro} is not run, and may add or change tables")
 
     def _stack_name(self) -> str:
         name = "AWS::StackName"
@@ -188,8 +195,7 @@ class Stack(Functions):
         return str(found or "")
 
     def _warn(self, warning: str) -> None:
-        if warning not in self._deployment.contents.warnings:
-            self._deployment.contents.warnings.append(warning)
+        self._deployment.contents.warn(warning)
 
     def section(self, name: str) -> dict[str, Any]:
         """See `Functions`."""
@@ -211,7 +217,8 @@ class Stack(Functions):
                     for value in map(self._text, self._list(values)):
                         yield from self._unrolled(self._with_variable(body, variable, value))
                 case _ if name.startswith("Fn::"):
-                    self._warn(f"{self._file} Resources: skipped: cannot evaluate {name}")
+                    line = line_of(resources, name, self._file)
+                    self._warn(f"{line} Resources: skipped: cannot evaluate {name}")
                     self._note(name, "", self._root.child(None, "Resources"))
                 case _:
                     yield name, raw
@@ -238,7 +245,8 @@ class Stack(Functions):
         resource.check_spelling(("Properties", "Condition"))
         properties = resource["Properties"]
         if misplaced := resource.members().keys() & {"TableName", "KeySchema", "PrimaryKey"}:
-            raise SeedError(resource.place, f"{min(misplaced)} belongs under Properties")
+            first = min(misplaced)
+            raise SeedError(resource.place_of(first), f"{first} belongs under Properties")
         region = resource.child({"Ref": "AWS::Region"}, "")
         described = self._described(name, kind, resource)
 
@@ -270,6 +278,7 @@ class Stack(Functions):
             resource=described,
             identity=self._identity(name),
             earlier_name=self._nested_name(name, is_earlier=True),
+            left_to_apply=() if self._inputs.is_strict else tables.left_to_apply(described, region),
         )
 
     def _warn_of_oddities(self, kind: str, resource: Value) -> None:
@@ -277,6 +286,8 @@ class Stack(Functions):
             for each in oddities(kind, resource):
                 if each.reason:
                     self._warn(each.reason)
+                elif lack := NOT_FOLLOWED.get(name := each.path[1:]):
+                    self._warn(f"{resource['Properties'][name].place}: skipped: {lack}")
         except SeedError as error:
             self._warn(str(error))
 
@@ -497,7 +508,9 @@ class Stack(Functions):
         # The CDK uploads a template under its hash, which its lists of assets lead back to the file.
         digest = location.rpartition("/")[2].removesuffix(".json")
         for file in system.list_matching(folder, "*.assets.json"):
-            source = Value(self._deployment.files.include(file), file)["files"][digest]["source"]
+            source = Value(self._deployment.files.include(file), Start(file))["files"][digest][
+                "source"
+            ]
             if source.get():
                 return _first_file(folder / source["path"].text())
         return None
@@ -529,7 +542,7 @@ def add_assembly(manifest: Any, file: Path, deployment: Deployment) -> None:
     if deployment.depth >= NESTING_MAX:
         raise SeedError(file, f"stages are nested more than {NESTING_MAX} deep")
     stacks = []
-    for name, artifact in Value(manifest, file)["artifacts"].members().items():
+    for name, artifact in Value(manifest, Start(file))["artifacts"].members().items():
         kind, properties = artifact["type"].get(), artifact["properties"]
         if kind == "cdk:cloud-assembly":
             inner = file.parent / properties["directoryName"].text() / "manifest.json"

@@ -83,6 +83,23 @@ def creation(
         return request
 
 
+def left_to_apply(table: Resource, region: Value) -> tuple[str, ...]:
+    """Warn of the settings that change what a table does, and that neither `creation` nor a protection has.
+
+    Auto scaling, warm throughput and insights are not among them: they change only capacity and monitoring.
+    """
+    own, stream = table.value["Properties"], "StreamSpecification"
+    if table.kind == GLOBAL_TABLE:
+        own, stream = replica_in(own, region), "ReplicaStreamSpecification"
+    settings = [own["KinesisStreamSpecification"]]
+    settings += [own[stream]["Tags"]] if own[stream].is_known() else []
+    return tuple(
+        f"{each.place}: skipped: only `quorate apply` sets this"
+        for each in settings
+        if not each.is_known() or each.get()
+    )
+
+
 def expiry(properties: Value) -> str | None:
     """The attribute of a table's time to live, if that is enabled. Raises `SeedError`."""
     live = properties["TimeToLiveSpecification"]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from cli.templates.errors import SeedError
+from cli.templates.places import Place, Placed
 
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "on"), True),
@@ -58,6 +59,17 @@ def boolean_of(value: Any) -> bool | None:
     return _BOOLEANS.get(text_of(value).lower())
 
 
+def is_same(one: Any, other: Any) -> bool:
+    """Whether two decoded values say the same. For `==`, 1 is true, and long fractions are rounded."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(is_same(one[it], other[it]) for it in one)
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(is_same, one, other))
+    if isinstance(one, ExactFloat) and isinstance(other, ExactFloat):
+        return one.text == other.text
+    return type(one) is type(other) and bool(one == other)
+
+
 def is_near(one: str, other: str, likeness: float) -> bool:
     """Whether one text may be the other, mistyped. `likeness` is the least share of letters in common."""
     one, other = one[:100].lower(), other[:100].lower()
@@ -71,20 +83,23 @@ class Value:
     def __init__(
         self,
         raw: Any,
-        file: object,
+        at: Place,
         evaluate: Callable[[Any], Any] = lambda raw: raw,
         path: str = "",
     ) -> None:
-        """Create it. `evaluate` replaces a function by its result, and leaves the members of that as they are."""
+        """Create it. `evaluate` replaces a function by its result, and leaves the members of that as they are.
+
+        `at` gives file and line, unless the value is an object that knows them.
+        """
         self._raw = raw
-        self._file = file
+        self.at = raw.place if isinstance(raw, Placed) else at
         self._evaluate = evaluate
         self._path = path
 
     @property
     def place(self) -> str:
-        """The file and the path in it."""
-        return f"{self._file} {self._path}".rstrip()
+        """The file, the line and the path."""
+        return f"{self.at.line} {self._path}".rstrip()
 
     def get(self, convert: Callable[[Any], Any] = lambda value: value) -> Any:
         """The evaluated value; None if there is none."""
@@ -118,21 +133,32 @@ class Value:
 
     def child(self, raw: Any, step: str) -> "Value":
         """A value that lies one step below this one."""
-        return Value(raw, self._file, self._evaluate, f"{self._path}{step}".lstrip("."))
+        return Value(raw, self.at, self._evaluate, f"{self._path}{step}".lstrip("."))
+
+    def _member(self, container: Any, step: str | int, raw: Any) -> "Value":
+        at = container.place if isinstance(container, Placed) else self.at
+        path = f"{self._path}[{step}]" if isinstance(step, int) else f"{self._path}.{step}"
+        return Value(raw, at / step, self._evaluate, path.lstrip("."))
 
     def __getitem__(self, name: str) -> "Value":
-        return self.child(self._container(dict).get(name), f".{name}")
+        members = self._container(dict)
+        return self._member(members, name, members.get(name))
 
     def members(self) -> dict[str, "Value"]:
         """The members of an object; none if it is absent."""
-        found = self._container(dict).items()
+        members = self._container(dict)
         # A name from YAML may be `Unquoted`, which requests cannot hold.
-        return {str(name): self.child(raw, f".{name}") for name, raw in found}
+        return {str(name): self._member(members, name, raw) for name, raw in members.items()}
 
     def elements(self) -> list["Value"]:
         """The elements of a list that are not absent."""
-        found = (self.child(raw, f"[{at}]") for at, raw in enumerate(self._container(list)))
+        listed = self._container(list)
+        found = (self._member(listed, at, raw) for at, raw in enumerate(listed))
         return [each for each in found if each.get() is not None]
+
+    def place_of(self, name: str) -> str:
+        """This object's place, with the line of one of its members."""
+        return Value(None, self[name].at, path=self._path).place
 
     def _container(self, kind: type) -> Any:
         value = self.get()
@@ -187,4 +213,4 @@ class Value:
                 close := difflib.get_close_matches(name.lower(), by_lower, 1, 0.88)
             ):
                 problem = f"unexpected member {name!r}: did you mean {by_lower[close[0]]!r}?"
-                raise SeedError(self.place, problem)
+                raise SeedError(self.place_of(name), problem)

@@ -11,7 +11,8 @@ from typing import Any, Final
 import yaml
 
 from cli.templates.errors import SeedError
-from cli.templates.values import Unquoted
+from cli.templates.places import Place, Start
+from cli.templates.values import Unquoted, is_same
 
 DEPTH_MAX: Final = 100
 VALUES_MAX: Final = 1_000_000
@@ -20,8 +21,8 @@ VALUES_MAX: Final = 1_000_000
 _NULLS: Final = ("", "~", "null", "Null", "NULL")
 
 
-def read_yaml(text: str, file: Path) -> list[tuple[int, Any]]:
-    """The documents that are not empty, each with its first line. Raises `SeedError`."""
+def read_yaml(text: str, file: Path) -> list[tuple[Place, Any]]:
+    """The documents that are not empty, each with its place. Raises `SeedError`."""
     try:
         events = yaml.parse(text, getattr(yaml, "CBaseLoader", yaml.BaseLoader))
         builder = _Builder(events, file)
@@ -43,7 +44,11 @@ def read_yaml(text: str, file: Path) -> list[tuple[int, Any]]:
         raise SeedError(place, f"invalid YAML: {problem}, in {line.strip()[:60]!r}") from error
     except (yaml.YAMLError, UnicodeError) as error:
         raise SeedError(file, f"invalid YAML: {' '.join(str(error).split())}") from error
-    return [(line, value) for line, value in found if value is not None]
+    return [
+        (Start(file, line, value, builder.members_of), value)
+        for line, value in found
+        if value is not None
+    ]
 
 
 def _line(event: Any) -> int:
@@ -58,6 +63,12 @@ class _Builder:
         self._file = file
         self._anchors: dict[str, tuple[Any, int]] = {}
         self._count = 0
+        # By a collection's id. The entry holds the collection too, so that no other gets the id.
+        self._members: dict[int, tuple[Any, dict[str | int, tuple[int, Any]]]] = {}
+
+    def members_of(self, value: Any) -> dict[str | int, tuple[int, Any]]:
+        """The line and the value of each member or element of a value that was built."""
+        return self._members.get(id(value), (value, {}))[1]
 
     def build(self, event: Any, depth: int) -> Any:
         """The value that begins with this event."""
@@ -74,7 +85,9 @@ class _Builder:
         before = self._count
         self._count += 1
         if isinstance(event, yaml.SequenceStartEvent):
-            value = [self.build(each, depth + 1) for each in self._children()]
+            elements = [(_line(each), self.build(each, depth + 1)) for each in self._children()]
+            value = [each for _, each in elements]
+            self._members[id(value)] = value, dict(enumerate(elements))
         elif isinstance(event, yaml.MappingStartEvent):
             value = self._mapping(depth + 1)
         elif event.style or event.tag:
@@ -92,8 +105,8 @@ class _Builder:
             yield event
 
     def _mapping(self, depth: int) -> dict[str, Any]:
-        own: dict[str, Any] = {}
-        merged: dict[str, Any] = {}
+        own: dict[Any, tuple[int, Any]] = {}
+        merged: dict[Any, tuple[int, Any]] = {}
         for event in self._children():
             key = self.build(event, depth)
             value = self.build(next(self._events), depth)
@@ -105,12 +118,16 @@ class _Builder:
                 for part in value if isinstance(value, list) else [value]:
                     if not isinstance(part, dict):
                         raise self._error(event, "<< merges only mappings")
-                    merged = part | merged
-            elif key in own:
-                raise self._error(event, f"a mapping has the key {key!r} twice")
+                    merged = {it: (_line(event), each) for it, each in part.items()} | merged
+            elif key in own and not is_same(own[key][1], value):
+                problem = f"a mapping has the key {key!r} twice, with different values"
+                raise self._error(event, problem)
             else:
-                own[key] = value
-        return merged | own
+                own[key] = _line(event), value
+        members = merged | own
+        mapping = {name: each for name, (_, each) in members.items()}
+        self._members[id(mapping)] = mapping, members
+        return mapping
 
     def _error(self, event: Any, problem: str) -> SeedError:
         return SeedError(f"{self._file}:{_line(event)}", problem)

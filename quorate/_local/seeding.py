@@ -90,7 +90,7 @@ class Loader:
             body = json.encode({"TableName": table, **_member(step)})
             await self._require("DeleteItem" if step.is_delete else "PutItem", body, step.place)
 
-    async def _require(self, operation: str, body: bytes, place: str) -> None:
+    async def _require(self, operation: str, body: bytes, place: object) -> None:
         for attempt in range(1, ATTEMPTS_MAX + 1):
             status, answer = await self._send(operation, body)
             if status == 200:

@@ -87,7 +87,7 @@ def refuse_parameter_files(seed: Seed, inputs: Inputs, paths: Sequence[Path]) ->
     """Raise `SeedError` if one of the paths is CloudFormation's file of parameters, and a table needs it."""
     named = tuple(f"{path}:" for path in paths)
     for step in seed.items:
-        if b'"ParameterKey"' in step.body and step.place.startswith(named):
+        if b'"ParameterKey"' in step.body and str(step.place).startswith(named):
             item = json.loads(step.body)
             name, value = (item.get(it, {}).get("S") for it in ("ParameterKey", "ParameterValue"))
             if inputs.omitted.get(name, value) != value:

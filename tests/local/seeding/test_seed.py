@@ -137,6 +137,14 @@ async def test_an_incremental_export_deletes(tmp_path, monkeypatch):
 
 
 @on_loop
+async def test_a_batch_deletes(tmp_path):
+    writes = [{"PutRequest": {"Item": item(key)}} for key in "ab"]
+    batch = {"items": [*writes, {"DeleteRequest": {"Key": {"pk": {"S": "a"}}}}]}
+    async with started(write(tmp_path / "batch.json", TABLE, batch)) as db:
+        assert await db.keys() == ["b"]
+
+
+@on_loop
 async def test_a_key_at_aws_becomes_the_managed_key_also_after_a_reset(tmp_path):
     key = "arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
     async with started(write(tmp_path / "t.json", with_keys(items=key))) as db:

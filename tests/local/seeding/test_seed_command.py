@@ -270,6 +270,77 @@ def test_an_item_is_overwritten_only_with_consent(seed, client, tmp_path):
     assert scan(client, "items")[0]["n"] == {"N": "1.5"}
 
 
+def test_a_batch_deletes_only_with_consent(seed, client, tmp_path):
+    client.create_table(**table("items"))
+    a, b, c, absent = ({"pk": {"S": key}} for key in ("a", "b", "c", "absent"))
+    for key in (a, b):
+        client.put_item(TableName="items", Item=key)
+    writes = [{"DeleteRequest": {"Key": key}} for key in (absent, a)] + [
+        {"PutRequest": {"Item": c}}
+    ]
+    file = write(tmp_path / "batch.json", {"items": writes})
+    code, printed = seed(file)
+    assert (code, scan(client, "items")) == (1, [a, b])
+    assert f"it would delete 1 of them, as with {file}:1 items[1]" in printed
+    code, printed = seed(file, write(tmp_path / "table.json", table("items")))
+    assert (code, scan(client, "items")) == (1, [a, b])
+    assert "--if-exists write, which also deletes the items under 2 keys" in printed
+    code, printed = seed(file, "--if-exists=skip")
+    assert (code, "1 item left as found" in printed, scan(client, "items")) == (0, True, [a, b, c])
+    code, printed = seed(file, "--if-exists=write")
+    assert (code, scan(client, "items")) == (0, [b, c])
+    assert "items: 1 item written\nitems: 2 keys deleted\n" in printed
+
+
+def test_a_key_to_delete_has_nothing_but_the_key(seed, client, tmp_path):
+    client.create_table(**table("items"))
+    client.put_item(TableName="items", Item={"pk": {"S": "a"}})
+    writes = [{"DeleteRequest": {"Key": {"pk": "a", "sk": "old"}}}]
+    code, printed = seed(write(tmp_path / "batch.json", {"items": writes}), "--if-exists=write")
+    assert (code, len(scan(client, "items"))) == (1, 1)
+    assert "items[0]: the key to delete has 'sk', which is no key attribute" in printed
+
+
+def test_a_described_table_keeps_its_class(seed, client, tmp_path):
+    client.create_table(**table("old"), TableClass="STANDARD_INFREQUENT_ACCESS")
+    answer = client.describe_table(TableName="old")
+    answer["Table"]["TableName"] = "new"
+    assert seed(write(tmp_path / "new.json", json.dumps(answer, default=str)))[0] == 0
+    summary = client.describe_table(TableName="new")["Table"]["TableClassSummary"]
+    assert summary["TableClass"] == "STANDARD_INFREQUENT_ACCESS"
+
+
+def test_a_table_that_would_be_imported_is_named(seed, server, client, tmp_path, capsys):
+    file = write(tmp_path / "t.json", template(ImportSourceSpecification={"InputFormat": "CSV"}))
+    code, printed = seed(file)
+    assert (code, client.list_tables()["TableNames"]) == (4, ["orders"])
+    assert "Properties.ImportSourceSpecification: skipped: nothing is imported" in printed
+    server.reset()
+    # CloudFormation imports only into a new table.
+    assert [main(["apply", str(file), "--to", server.endpoint, "--yes"]) for _ in "12"] == [4, 0]
+    assert "except: Orders.ImportSourceSpecification: nothing is" in capsys.readouterr().err
+
+
+def test_a_setting_that_is_left_to_apply_is_named_for_a_new_table(seed, tmp_path):
+    file = write(tmp_path / "t.json", template(KinesisStreamSpecification={"StreamArn": "arn"}))
+    code, printed = seed(file)
+    assert (code, "KinesisStreamSpecification: skipped: only `quorate apply`" in printed) == (
+        4,
+        True,
+    )
+    assert seed(file, "--if-exists=write")[0] == 0
+
+
+def test_a_protection_that_misses_its_variable_changes_the_exit_code(seed, tmp_path):
+    resources = template(DeletionProtectionEnabled="${env:SHOP_PROTECTS, false}")
+    service = {"service": "shop", "frameworkVersion": "3", "resources": resources}
+    file = write(tmp_path / "serverless.json", service)
+    assert seed(file, "--dry-run")[0] == 0
+    write(tmp_path / ".env", "SHOP_PROTECTS=true")
+    code, printed = seed(file, "--dry-run")
+    assert (code, "${env:SHOP_PROTECTS} takes its fallback" in printed) == (4, True)
+
+
 def test_time_to_live_on_items_needs_consent(seed, server, client, tmp_path):
     client.create_table(**table("orders"))
     client.put_item(

@@ -105,7 +105,7 @@ def test_encodings_and_line_ends(tmp_path, encoding, newline):
     file.write_text('{\n"a": "ö😀"}\n\n{"a": ""}\n', encoding=encoding, newline=newline)
     seed = read(file, exists=bool)
     assert items(seed) == [("a", {"a": {"S": "ö😀"}}), ("a", {"a": {"S": ""}})]
-    assert [step.place for step in seed.items] == [f"{file}:1", f"{file}:4"]
+    assert [str(step.place) for step in seed.items] == [f"{file}:1", f"{file}:4"]
     text = (SAMPLES / "template.yaml").read_text("utf-8")
     template.write_text(text, encoding=encoding, newline=newline)
     assert tables(read(template)) == tables(read(SAMPLES / "template.yaml"))
@@ -120,13 +120,13 @@ def test_encodings_and_line_ends(tmp_path, encoding, newline):
         (b" ", ": the file is empty"),
         (b'{\r\n"a" 1}', ":2:5: invalid JSON"),
         (b'{\n"\xf6": 1}', ":2: the text is not valid UTF-8"),
-        (b'{"a": 1, "a": 2}', ":1: an object has the member 'a' twice"),
+        (b'{"a": 1, "a": 2}', ":1 a: an object has the member 'a' twice"),
         (b'[{"pk": "a"}]', ":1 [0]: the seed defines no table 'a'"),
-        (b'[{"pk": {"S": "a"}}, {"pk": "b"}]', ":1 [1]: 'pk' needs a type"),
+        (b'[{"pk": {"S": "a"}}, {"pk": "b"}]', ":1 [1].pk: 'pk' needs a type"),
         (b'[{"pk": "a"}, {"pk": {"S": "b"}}]', ":1 [1]: the item is in DynamoDB JSON, but"),
         (b'[{"pk": {"S": "a"}, "n": 1}]', ":1 [0] (plain JSON, since 'n' has no type)"),
-        (b'[{"pk": "a", "n": NaN}]', ":1 [0]: DynamoDB has no NaN"),
-        (b'[{"pk": "a", "n": 1e999}]', ":1 [0] n: Number overflow"),
+        (b'[{"pk": "a", "n": NaN}]', ":1 [0].n: DynamoDB has no NaN"),
+        (b'[{"pk": "a", "n": 1e999}]', ":1 [0].n: Number overflow"),
         (b'[{"pk": "\\ud800"}]', ":1 [0]"),
         (b'{"Item": {}}', ":1: the seed defines no table 'a'"),
         (b'{"TableName": "a", "Keyschema": []}', ":1: unexpected member 'Keyschema'"),

@@ -133,8 +133,11 @@ def test_a_value_that_only_aws_knows_is_named_and_can_be_given(tmp_path, express
     ("properties", "message"),
     [
         ("TableName: !If [Unknown, a, b]", "Needed has no default"),
-        ("TableName: !If [Circle, a, b]", "refers to itself"),
-        ("TableName: !Ref It", "refers to itself"),
+        (
+            "TableName: !If [Circle, a, b]",
+            "itself: the condition Circle needs the condition Circle",
+        ),
+        ("TableName: !Ref It", "refers to itself: It needs It"),
         ("TableName: !Select [2, !Ref Names]", "no element 2"),
         ("TableName: !FindInMap [Map, west, Name]", "Mappings has no Map / west / Name"),
         ("TableName: !Cidr [a]", "cannot evaluate Fn::Cidr"),
@@ -342,6 +345,18 @@ def test_a_template_without_a_table_says_so_and_why(tmp_path, name, text, why):
 def test_an_unknown_or_misplaced_property_is_named(tmp_path):
     file = with_properties(tmp_path, "Backups: true\n    Tags: {a: b}")
     assert read(file).warnings == [
-        f"{file} Resources.It: Tags does not belong here: check its indentation",
-        f"{file} Resources.It.Properties: Backups is unknown",
+        f"{file}:23 Resources.It: Tags does not belong here: check its indentation",
+        f"{file}:22 Resources.It.Properties: Backups is unknown",
+    ]
+
+
+def test_a_key_may_stand_twice_with_one_value(tmp_path):
+    assert name_in(read(with_properties(tmp_path, "{TableName: a, TableName: a}"))) == "a"
+
+
+def test_a_macro_is_named_unless_it_is_one_of_aws(tmp_path):
+    head = "Transform: [AWS::Serverless-2016-10-31, AWS::SecretsManager-2020-07-23, Count]\n"
+    file = with_properties(tmp_path, "{}", head)
+    assert read(file).gaps == [
+        f"{file}:1 Transform: Count is not run, and may add or change tables"
     ]
