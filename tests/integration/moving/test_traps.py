@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.client import endpoints
+from cli.client import passing_errors
 from cli.client.pacing import Pace
 from cli.copying.following import applying
 from cli.copying.following.changes import writes_of
@@ -31,6 +31,7 @@ LISTINGS = 15
 DIFFER = "the tables differ"
 FALSE_PROOF = "it has drained, and changes are missing"
 NO_GAP = "no gap is reported"
+TRIMMING_PASSES = passing_errors._Row("", TRIMMED, "", passing_errors.Cause.MOMENTARY)
 
 
 def key(number):
@@ -276,7 +277,7 @@ FAULTS = {
     ),
     "a trimmed position is retried": (
         a_position_is_trimmed,
-        lambda: (endpoints, "_PASSING", endpoints._PASSING | {TRIMMED}),
+        lambda: (passing_errors, "_ERRORS", (TRIMMING_PASSES, *passing_errors._ERRORS)),
         "for ever",
     ),
     "the age of positions is not checked": (
