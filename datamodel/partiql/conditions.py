@@ -152,7 +152,13 @@ def _condition(expression: Expression, reader: _Reader, depth: int, if_path: str
             truth = reader.operand(other, depth)
             if not isinstance(truth, Literal) or "BOOL" not in truth.value:
                 raise unsupported(test)
-            return tree if truth.value["BOOL"] == (operator == "=") else Not(tree)
+            if truth.value["BOOL"] != (operator == "="):
+                return Not(tree)
+            if not isinstance(tree, Or):
+                return tree
+            # The service does not spread such an OR into reads by key, and neither one under NOT.
+            reader.operators += 1
+            return Not(Not(tree))
         case operator if operator in _COMPARISONS:
             left, right = reader.operand(operands[0], depth), reader.operand(operands[1], depth)
             return Comparison(cast("ComparisonOperator", operator), left, right)

@@ -54,6 +54,7 @@ def updated(assignments):
         ("(n = 1 AND |n = 1|)", 149),
         ("NOT (n = 2 OR |n = 2|)", 99),
         ("n = 1 AND (n = 2 OR (|n = 1|))", 74),
+        ("(n = 2 OR |n = 1|) = true", 74),
         ("(pk = 'k' AND |n = 1|)", 149),
         ("(pk = 'j' OR NOT |pk = 'j'|)", 99),
     ],
