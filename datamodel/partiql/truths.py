@@ -140,7 +140,8 @@ class _Rewriter:
                 second = self._function(other)
                 return self._choice(truth, second, self._not(second))
             case Path():
-                is_true, is_false = (Comparison("=", other, each) for each in (_TRUE, _FALSE))
+                # An equality would be taken for a key condition with a value of the wrong type.
+                is_true, is_false = (Not(Comparison("<>", other, each)) for each in (_TRUE, _FALSE))
                 return self._choice(truth, is_true, is_false)
             case _:  # a size
                 return _NEVER
