@@ -493,8 +493,8 @@ def check_item_key(schema: KeySchema, item: ReadOnlyItem) -> None:
         raise ValidationError(f"{_INVALID}Missing the key {schema.partition_name} in the item")
     if schema.partition_type not in partition:
         raise _type_mismatch(schema.partition_name, schema.partition_type, partition)
-    check_partition_value(schema.partition_name, partition)
     if schema.sort_name is None:
+        check_partition_value(schema.partition_name, partition)
         return
     assert schema.sort_type is not None
     sort = item.get(schema.sort_name)
@@ -502,6 +502,7 @@ def check_item_key(schema: KeySchema, item: ReadOnlyItem) -> None:
         raise ValidationError(f"{_INVALID}Missing the key {schema.sort_name} in the item")
     if schema.sort_type not in sort:
         raise _type_mismatch(schema.sort_name, schema.sort_type, sort)
+    check_partition_value(schema.partition_name, partition)
     check_sort_value(schema.sort_name, sort)
 
 

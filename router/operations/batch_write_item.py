@@ -396,6 +396,6 @@ class _Batch:
             for wanted in tables
             if wanted.collections
         )
-        if collections:
+        if self._shows_collections:
             members.append(b'"ItemCollectionMetrics":{%b}' % collections)
         self._call.succeed(b"{%b}" % b",".join(members))

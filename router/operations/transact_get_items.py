@@ -2,7 +2,7 @@
 
 from datamodel.api.requests.transactions import Get, TransactGetItemsInput
 from datamodel.items.items import Item, normalise_item
-from datamodel.items.key_encoding import check_key
+from datamodel.items.key_encoding import check_key, check_partition_value
 from router.call import Call
 from router.items.projections import project, read_projection_expression
 from router.routing.partition_map import TableEntry
@@ -22,7 +22,11 @@ def _read(asked: Get) -> TransactedRead:
     key, _ = normalise_item(asked.Key)
 
     def find_key(entry: TableEntry) -> Item:
-        check_key(entry.schema, key)
+        schema = entry.schema
+        partition = key.get(schema.partition_name, {})
+        if len(key) == len(schema.names) and schema.partition_type in partition:
+            check_partition_value(schema.partition_name, partition)  # before the sort key's type
+        check_key(schema, key)
         if projection is not None:
             entry.check_scalar_keys(projection.nested_attributes)
         return key

@@ -16,7 +16,7 @@ from datamodel.errors import ValidationError
 from datamodel.expressions import read_placeholders
 from datamodel.items.attribute_values import value_size
 from datamodel.items.items import ReadOnlyItem, check_item_size, encode_item, normalise_read_only
-from datamodel.items.key_encoding import check_item_key, check_key, encode_key
+from datamodel.items.key_encoding import KEY_MISMATCH, check_item_key, check_key, encode_key
 from datamodel.items.numbers import NOT_A_NUMBER, OVERFLOW, TOO_MANY_DIGITS, UNDERFLOW
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.messages import CHECK, DELETE, PUT, RETURN_NONE, UPDATE, Action, ActionKind
@@ -29,9 +29,9 @@ from router.items.write_path import (
     read_expressions,
 )
 from router.routing.partition_map import TableEntry
-from router.transactions.endings import check_payload
 from router.transactions.identities import RequestIdentity
 from router.transactions.meanings import meaning_of_action
+from router.transactions.write_parts import RequestFault
 from router.transactions.writes import TransactedWrite, TransactedWrites
 
 NO_ACTION: Final = (
@@ -57,7 +57,6 @@ _KINDS: Final[dict[type[_Asked], ActionKind]] = {
 def handle(request: TransactWriteItemsInput, call: Call) -> None:
     """Check what needs no table, action by action: the first fault counts. Then do all of it, or nothing."""
     changes = [_read(each) for each in request.TransactItems]
-    _check_size(changes)
     TransactedWrites(
         call,
         [
@@ -75,6 +74,7 @@ def handle(request: TransactWriteItemsInput, call: Call) -> None:
         request.ReturnConsumedCapacity,
         lambda members: call.succeed(b"{%b}" % b",".join(members)),
         shows_collections=request.ReturnItemCollectionMetrics == SIZE,
+        payload_size=_payload_size(changes),
     ).start()
 
 
@@ -108,10 +108,19 @@ class _Change:
         item, expressions = self.item, self.expressions
         kind = _KINDS[type(self.asked)]
         if kind == PUT:
+            try:
+                check_item_size(self.size)
+            except ValidationError as error:
+                raise RequestFault(error.message) from error
             check_item_key(entry.schema, item)
             entry.check_indexed(item)
         else:
-            check_key(entry.schema, item)
+            try:
+                check_key(entry.schema, item)
+            except ValidationError as error:
+                if expressions.update is not None and error.message != KEY_MISMATCH:
+                    expressions.update.check_key(entry.schema.names)  # before the key's values
+                raise
         expressions.check_keys(entry)
         return Action(
             kind,
@@ -146,8 +155,6 @@ def _read(item: TransactWriteItem) -> _Change:
             raise
         raise number_fault from error
     normal, size = normalise_read_only(raw)
-    if isinstance(asked, Put):
-        check_item_size(size)
     return _Change(asked, expressions, normal, encode_item(normal), size)
 
 
@@ -172,17 +179,17 @@ def _read_expressions(asked: _Asked) -> WriteExpressions:
     return read_expressions(condition, update, names, values, _VALUE_DEPTH)
 
 
-def _check_size(changes: Sequence[_Change]) -> None:
-    """Check the size of what a transaction brings: items, keys, values for expressions."""
+def _payload_size(changes: Sequence[_Change]) -> int:
+    """The size of a transaction's items, keys and values for expressions; 0 if it is surely small enough."""
     # (Nothing has more bytes than its JSON.)
     if (
         sum(len(each.body) + len(each.expressions.values or b"") for each in changes)
         <= TRANSACTION_SIZE_BYTES_MAX
     ):
-        return
+        return 0
     size = 0
     for each in changes:
         size += each.size
         if each.expressions.values is not None:
             size += sum(map(value_size, each.expressions.values_by_name().values()))
-    check_payload(size)
+    return size

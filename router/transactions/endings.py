@@ -50,7 +50,7 @@ def cancelled(reasons: Sequence[Reason], *, names_all: bool = False) -> DynamoDB
     has_invalid = False
     for reason in reasons:
         if reason.code == _INVALID:
-            if reason.message.startswith(_NOT_VALID):
+            if not has_invalid and reason.message.startswith(_NOT_VALID):
                 return ValidationError(reason.message)
             if has_invalid:
                 told.append(_NONE)
@@ -105,7 +105,7 @@ class Consumption:
 def shown_collections(
     changes: Iterable[tuple[str, TableEntry, ReadOnlyItem, ActionResult]],
 ) -> bytes:
-    """The member ItemCollectionMetrics; empty if no item is in a collection of a table with local indexes.
+    """The member ItemCollectionMetrics, which lists only tables with local indexes.
 
     Args:
         changes: For each action the table as the client named it, the table, the item or its key, what was done.
@@ -117,8 +117,6 @@ def shown_collections(
             key = {name: item[name]}
             collections = tables.setdefault(reference, {})
             collections[encode_item(key)] = collection_metrics(key, result.collection_size)
-    if not tables:
-        return b""
     return b'"ItemCollectionMetrics":{%b}' % b",".join(
         b'"%b":[%b]' % (reference.encode(), b",".join(collections.values()))
         for reference, collections in tables.items()

@@ -124,10 +124,10 @@ def _find_keys(
             keys.append((entry, encode_key(entry.table_id, entry.schema, read.find_key(entry))))
         except ValidationError as error:
             unfit[place] = Unfit(error).reason
-    if len({key for _, key in keys}) != len(keys):
-        raise ValidationError(SAME_ITEM_TWICE)
     if unfit:
         raise cancelled([unfit.get(place, Reason("None")) for place in range(len(reads))])
+    if len({key for _, key in keys}) != len(keys):
+        raise ValidationError(SAME_ITEM_TWICE)
     return keys
 
 

@@ -36,6 +36,10 @@ class Unfit(Exception):
         self.reason = Reason(SHORT_CODES.get(error.code, error.code), error.message)
 
 
+class RequestFault(ValidationError):
+    """A fault of an action that refuses the whole request, unless an earlier action has cancelled it."""
+
+
 @dataclass(slots=True)
 class TableAction:
     """One action.
@@ -135,9 +139,11 @@ def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:
         except Unfit as error:
             unfit[place] = error.reason
             continue
+        except RequestFault:
+            if not unfit:
+                raise
+            continue
         key = action.key
-        if key in keys:
-            raise ValidationError(SAME_ITEM_TWICE)
         keys.add(key)
         group = part.entry.group_of(key)
         member = members.get(group)
@@ -150,6 +156,8 @@ def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:
     if unfit:
         none = Reason("None")
         return Cancelled([unfit.get(n, none) for n in range(len(parts))], is_unfit=True)
+    if len(keys) < len(parts):
+        raise ValidationError(SAME_ITEM_TWICE)
     if len(members) == 1:
         return list(members.values())
     # Partitions do not overlap, so any of their keys gives their order.

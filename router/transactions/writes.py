@@ -29,6 +29,7 @@ from router.transactions.endings import (
     TRANSACTION_FACTOR,
     Consumption,
     cancelled,
+    check_payload,
     first_code,
     shown_collections,
 )
@@ -44,6 +45,7 @@ from router.transactions.write_parts import (
     Committed,
     Ending,
     Repeated,
+    RequestFault,
     TableAction,
     Unfit,
 )
@@ -76,6 +78,8 @@ class TransactedWrite:
         """Make the action for a table, as `TableAction.make` does."""
         try:
             return self.make(entry)
+        except RequestFault:
+            raise
         except ValidationError as error:
             raise Unfit(error) from error
 
@@ -92,6 +96,7 @@ class TransactedWrites:
         answer: Callable[[list[bytes]], None],
         *,
         shows_collections: bool = False,
+        payload_size: int = 0,
     ) -> None:
         """Create the transaction. Call `start` next.
 
@@ -102,6 +107,7 @@ class TransactedWrites:
             show: Its ReturnConsumedCapacity.
             answer: Takes members of the answer: consumed capacity and item collections, as far as asked for.
             shows_collections: Whether item collections are asked for.
+            payload_size: The bytes that the request brings, which are checked once its tables are found.
         """
         self._call = call
         self._writes = writes
@@ -109,6 +115,7 @@ class TransactedWrites:
         self._show = None if show == "NONE" else show
         self._answer = answer
         self._shows_collections = shows_collections
+        self._payload_size = payload_size
         self._entries: Sequence[TableEntry] = ()
 
     def start(self) -> None:
@@ -166,6 +173,7 @@ class TransactedWrites:
         return keys
 
     def _run(self, entries: list[TableEntry]) -> None:
+        check_payload(self._payload_size)
         self._entries = entries
         call = self._call
         services = call.services
