@@ -567,26 +567,6 @@ def _render_local_index(
     }
 
 
-_SHOWN_OF_DELETED: Final = (
-    "TableName",
-    "TableStatus",
-    "ProvisionedThroughput",
-    "TableSizeBytes",
-    "ItemCount",
-    "TableArn",
-    "TableId",
-    "BillingModeSummary",
-    "TableThroughputModeSummary",
-    "TableClassSummary",
-    "DeletionProtectionEnabled",
-)
-
-
-def deleted_part(shown: Mapping[str, Any]) -> dict[str, Any]:
-    """What DeleteTable's answer has of a rendered table: no schema and no time of creation."""
-    return {name: shown[name] for name in _SHOWN_OF_DELETED if name in shown}
-
-
 def default_warm_units(of: Provisioned, mode: BillingMode) -> tuple[int, int]:
     """The (read, write) warm throughput that a table in that mode, or an index of it, has without asking."""
     if mode == "PAY_PER_REQUEST":

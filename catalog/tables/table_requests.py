@@ -31,7 +31,7 @@ from catalog.tables.table_descriptions import (
     TableDescription,
     default_warm_units,
 )
-from catalog.tables.tags import checked_tags
+from catalog.tables.tags import check_long_s, checked_tags
 from catalog.tables.vector_indexes import check_vector_indexes, new_vector_indexes
 from datamodel.api.requests.tables import (
     AttributeDefinition,
@@ -73,7 +73,9 @@ def new_table(
     Raises:
         ValidationError: The request breaks a rule, or asks for what this version does not do.
     """
+    tags = checked_tags(request.Tags or ())
     mode, read_units, write_units = _new_throughput(request)
+    check_long_s(tags)
     schema = _key_schema(request)
     local_indexes, global_indexes = new_indexes(request, schema, mode)
     stream = _new_stream(request.StreamSpecification, now_ms)
@@ -81,7 +83,6 @@ def new_table(
     if request.TableClass is not None:
         check_table_class(request.TableClass)
     definitions = request.AttributeDefinitions or ()
-    tags = checked_tags(request.Tags or ())
     _check_partitions_tag(tags)
     max_read, max_write = _new_on_demand_limits(request.OnDemandThroughput, mode)
     table = TableDescription(

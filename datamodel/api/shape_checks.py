@@ -536,7 +536,9 @@ def _broken_rules(
     ):
         yield f"Member must satisfy regular expression pattern: {shape['pattern']}"
     is_number = shape["type"] in ("integer", "long", "double")
-    size = value if is_number else _length(value) if "min" in shape or "max" in shape else 0
+    # Only names with a pattern are known to be counted as in Java. Others count as in the decoder of requests.
+    count = _length if "pattern" in shape else len
+    size = value if is_number else count(value) if "min" in shape or "max" in shape else 0
     what = "value" if is_number else "length"
     if "min" in shape and size < shape["min"]:
         yield f"Member must have {what} greater than or equal to {shape['min']}"

@@ -173,6 +173,7 @@ LOOSE_CONSTRAINTS: Final[dict[str, tuple[str, ...]]] = {
 MEMBER_CONSTRAINTS: Final[dict[tuple[str, str], dict[str, Any]]] = {
     ("CreateTableInput", "KeySchema"): {"max": 2},
     ("LocalSecondaryIndex", "KeySchema"): {"max": 2},
+    ("SSESpecification", "KMSMasterKeyId"): {"min": 1},
 }
 
 # Members that a request needs unless another member is present: CreateTable either defines a table or makes

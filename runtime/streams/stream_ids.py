@@ -38,7 +38,7 @@ and such a router lets none expire. Its own clock could make a new iterator look
 _VERSION: Final = 1
 _SHARD: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{16})?([0-9a-f]{8,16})")
 _SEQUENCE: Final = re.compile(r"[1-9][0-9]{0,14}([0-9]{15})([0-9]{10})")
-_NO_SHARD: Final = "Requested resource not found: Shard does not exist"
+NO_SHARD: Final = "Requested resource not found: Shard does not exist"
 _INVALID_ITERATOR: Final = "Invalid ShardIterator"
 
 
@@ -66,7 +66,7 @@ def parse_shard_id(name: str) -> ShardName:
     """
     match = _SHARD.fullmatch(name)
     if match is None:
-        raise ResourceNotFoundError(_NO_SHARD)
+        raise ResourceNotFoundError(NO_SHARD)
     if match[2] is None:
         return ShardName(int(match[3], 16), int(match[1]))
     return ShardName(int(match[3], 16), int(match[2], 16), int(match[1]))
@@ -74,7 +74,7 @@ def parse_shard_id(name: str) -> ShardName:
 
 def no_shard() -> ResourceNotFoundError:
     """The error for a shard that the stream does not have."""
-    return ResourceNotFoundError(_NO_SHARD)
+    return ResourceNotFoundError(NO_SHARD)
 
 
 def sequence_number(group: int, position: int, recoveries: int) -> str:

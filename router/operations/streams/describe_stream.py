@@ -6,12 +6,12 @@ from typing import Any
 from catalog.rows import StreamRow
 from catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.api.requests.streams import DescribeStreamInput
-from datamodel.errors import ValidationError
+from datamodel.errors import ResourceNotFoundError, ValidationError
 from datamodel.listings import page_of
 from router.call import Call
 from router.context import Services
 from router.streams.stream_access import Shard, cluster_of, find_stream, shards_of
-from runtime.streams.stream_ids import parse_shard_id
+from runtime.streams.stream_ids import NO_SHARD, parse_shard_id
 
 _LIMIT_MAX = 100
 
@@ -19,17 +19,26 @@ _LIMIT_MAX = 100
 async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
     """Describe the stream with one page of its shards, in the order of their ids."""
     limit = request.Limit or _LIMIT_MAX
+    chosen = request.ShardFilter
+    if chosen is not None:
+        if request.ExclusiveStartShardId is not None:
+            raise ValidationError(
+                "ShardFilter and ExclusiveStartShardId both should not be specified in the request."
+            )
+        limit = _LIMIT_MAX  # nobody could ask for a second page
     if limit > _LIMIT_MAX:
         raise ValidationError(f"{INVALID}Limit cannot be greater than the maximum: {_LIMIT_MAX}")
     stream = await find_stream(request.StreamArn, call, call.deadline)
     if request.ExclusiveStartShardId is not None:
         parse_shard_id(request.ExclusiveStartShardId)
-    shards = _listed(stream, await shards_of(stream, call.services, call.deadline), call.services)
+    every = await shards_of(stream, call.services, call.deadline)
+    shards = _listed(stream, every, call.services)
     is_going_on = stream.status == "ENABLING" and stream.former_table_id
-    chosen = request.ShardFilter
     if chosen is not None:
         if chosen.Type is None or chosen.ShardId is None:
             raise ValidationError("ShardFilter must have a Type and a ShardId when it is specified")
+        if not any(chosen.ShardId in (each.name, each.parent) for each in every):
+            raise ResourceNotFoundError(NO_SHARD)
         shards = [shard for shard in shards if shard.parent == chosen.ShardId]
     page, last = page_of({each.name: each for each in shards}, request.ExclusiveStartShardId, limit)
     described: dict[str, Any] = {

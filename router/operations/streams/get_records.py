@@ -60,8 +60,8 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
     fits = len(records) == len(page.records)
     next_position = page.position + 1 if fits else page.records[len(records)].position
     answer: dict[str, Any] = {"Records": records}
-    # The last page of a closed shard has no next iterator, records or not; observed by the authors of ExtendDB.
-    if not (fits and page.has_ended):
+    # The last page of a closed shard has no next iterator unless it is full; observed by the authors of ExtendDB.
+    if not (fits and page.has_ended) or len(records) == limit:
         following = replace(
             iterator,
             position=max(next_position, position),

@@ -11,7 +11,8 @@ from catalog.job_kinds import DELETE_TABLE
 from catalog.quotas.checks import check_can_begin
 from catalog.strong_tables.refusals import check_can_delete_replica, check_is_not_converting
 from catalog.strong_tables.set_back import is_before_commit_point
-from catalog.tables.table_descriptions import TableDescription, deleted_part, table_not_found
+from catalog.tables.shortened_descriptions import deleted_part
+from catalog.tables.table_descriptions import TableDescription, table_not_found
 from catalog.tables.table_updates import check_can_delete
 from datamodel.api.requests.tables import DeleteTableInput
 from datamodel.errors import ValidationError

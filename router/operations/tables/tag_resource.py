@@ -11,7 +11,7 @@ from catalog.tables.table_descriptions import (
     resource_not_found,
     tagged_resource,
 )
-from catalog.tables.tags import check_tag_set, checked_tags
+from catalog.tables.tags import check_long_s, check_tag_set, checked_tags
 from datamodel.api.requests.tables import TagResourceInput
 from datamodel.errors import ResourceInUseError, ValidationError
 from router.call import Call
@@ -28,6 +28,7 @@ async def handle(request: TagResourceInput, call: Call) -> bytes:
         raise ValidationError("Atleast one Tag needs to be provided as Input.")
     added = checked_tags(request.Tags)
     if label is not None:
+        check_long_s(added)
         await change_stream_tags(name, label, arn, call, lambda tags: {**tags, **added})
         return b""
 
@@ -38,7 +39,9 @@ async def handle(request: TagResourceInput, call: Call) -> bytes:
             raise ValidationError(
                 f"{INVALID}Tag {PARTITIONS_TAG} takes effect only when a table is created"
             )
-        return with_tags(table, tags | added), []
+        tagged = with_tags(table, tags | added)
+        check_long_s(added)
+        return tagged, []
 
     await change_table(name, call, lambda: resource_not_found(arn), tag)
     return b""

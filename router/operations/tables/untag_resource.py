@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from catalog.tables.table_descriptions import TableDescription, resource_not_found, tagged_resource
-from catalog.tables.tags import check_tag_count, check_tag_key
+from catalog.tables.tags import checked_tag_keys
 from datamodel.api.requests.tables import UntagResourceInput
 from datamodel.errors import ValidationError
 from router.call import Call
@@ -19,10 +19,7 @@ async def handle(request: UntagResourceInput, call: Call) -> bytes:
     name, label = tagged_resource(arn, call.services.region, call.services.account_id)
     if not request.TagKeys:
         raise ValidationError("Atleast one Tag Key needs to be provided as Input.")
-    for key in request.TagKeys:
-        check_tag_key(key)
-    gone = set(request.TagKeys)
-    check_tag_count(len(gone))
+    gone = checked_tag_keys(request.TagKeys)
 
     def left(tags: Mapping[str, str]) -> dict[str, str]:
         return {key: value for key, value in tags.items() if key not in gone}

@@ -20,6 +20,8 @@ from catalog.strong_tables.refusals import (
     is_about_one_replica,
 )
 from catalog.tables.encryption import KeyName, requested_key
+from catalog.tables.global_index_updates import with_indexes
+from catalog.tables.shortened_descriptions import deleted_part
 from catalog.tables.table_descriptions import TableDescription, check_is_filled, table_not_found
 from catalog.tables.table_updates import TableUpdate, check_update, update_table
 from datamodel.api.requests.tables import UpdateTableInput
@@ -173,6 +175,12 @@ def _answer_update(update: TableUpdate, sizes: TableSize, call: Call) -> Mapping
     ):
         if index.number in update.warming_indexes:
             shown["WarmThroughput"]["Status"] = "UPDATING"
+    if indexes := answer.get("GlobalSecondaryIndexes"):
+        indexes[:] = [deleted_part(i) if i["IndexStatus"] == "DELETING" else i for i in indexes]
+        staying = [each for each in update.shown.global_indexes if each.status != "DELETING"]
+        used = dict(with_indexes(update.shown, staying).attribute_definitions)
+        defined = answer["AttributeDefinitions"]
+        defined[:] = [each for each in defined if each["AttributeName"] in used]
     return {"TableDescription": answer}
 
 

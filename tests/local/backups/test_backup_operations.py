@@ -125,6 +125,8 @@ def test_what_other_operations_answer_while_a_table_is_being_restored(world, mon
             "RestoreInProgress": True,
         }
         assert answer["TableDescription"]["RestoreSummary"] == summary
+        assert "DeletionProtectionEnabled" not in answer["TableDescription"]
+        assert answer["TableDescription"]["BillingModeSummary"].keys() == {"BillingMode"}
         assert world.ok("DescribeTable", **named)["Table"]["RestoreSummary"] == summary
         for operation, request in {
             "UpdateTable": named | {"DeletionProtectionEnabled": True},

@@ -97,6 +97,19 @@ async def test_all_new_shards_come_after_the_last_known_one():
 
 
 @on_loop
+async def test_the_last_page_of_a_closed_shard_has_an_iterator_only_if_it_is_full():
+    async with streamed_table() as table:
+        await table.put(3)
+        await table.roll_over()
+        parent, _ = await table.shards()
+        start, call = await table.iterator(parent, "TRIM_HORIZON"), table.database.call
+        assert "NextShardIterator" not in await call("GetRecords", ShardIterator=start, Limit=4)
+        full = await call("GetRecords", ShardIterator=start, Limit=3)
+        assert len(full["Records"]) == 3
+        assert await call("GetRecords", ShardIterator=full["NextShardIterator"]) == {"Records": []}
+
+
+@on_loop
 async def test_ids_depend_neither_on_the_parent_being_kept_nor_on_a_current_catalog_copy():
     async with streamed_table() as table:
         await table.put(1)

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from catalog.tables.shortened_descriptions import deleted_part
 from catalog.tables.table_descriptions import (
     MS_PER_DAY,
     StreamSetting,
     TableDescription,
     decreases_today,
-    deleted_part,
     render_table,
     table_arn,
     table_name_of,

@@ -117,7 +117,7 @@ INDEX = {"IndexName": "idx", "KeySchema": HASH_RANGE, "Projection": {"Projection
     [
         ({"BillingMode": None, "KeySchema": HASH_RANGE}, "ReadCapacityUnits and"),
         ({"KeySchema": HASH_RANGE, "GlobalSecondaryIndexes": [INDEX]}, "Some index key"),
-        ({"AttributeDefinitions": PK_SK, "Tags": [{"Key": "aws:", "Value": ""}]}, "Number of"),
+        ({"AttributeDefinitions": PK_SK, "Tags": [{"Key": "aws:", "Value": ""}]}, "Tag Key"),
     ],
 )
 def test_which_of_several_faults_is_told(members, first):

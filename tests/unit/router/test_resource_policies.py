@@ -106,7 +106,7 @@ def test_the_same_document_binds_a_recreated_user_anew():
         shown = await router.ok("GetResourcePolicy", **ORDERS)
         assert json.loads(shown["Policy"]) == json.loads(document(principal="AIDA1"))
         await router.ok("PutResourcePolicy", Policy=text, **ORDERS)
-        assert (await router.ok("GetResourcePolicy", **ORDERS))["Policy"] == text
+        assert (await router.ok("GetResourcePolicy", **ORDERS))["Policy"] == text.replace(" ", "")
 
     run(scenario)
 
@@ -143,3 +143,14 @@ def test_a_stored_document_that_cannot_be_read_denies_everything():
         root_principal("0" * 12), "dynamodb:GetItem", f"{ARN}orders", {}.get, policy
     )
     assert decision is Decision.RESOURCE_DENIES
+
+
+def test_a_policy_is_answered_without_the_blanks_between_its_parts():
+    async def scenario(router):
+        policy = json.loads(document())
+        policy["Statement"]["Condition"] = {"StringEquals": {"aws:UserAgent": 'a " b \\'}}
+        await create(router, ResourcePolicy=json.dumps(policy, indent="\t"))
+        shown = await router.ok("GetResourcePolicy", **ORDERS)
+        assert shown["Policy"] == json.dumps(policy, separators=(",", ":"))
+
+    run(scenario)
