@@ -25,6 +25,8 @@ EXPRESSION_IN_OPERANDS_MAX = 100
 EXPRESSION_PLACEHOLDER_SIZE_BYTES_MAX = 255
 EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX = 2 * 1024 * 1024
 """Maximum size of placeholders with what they stand for: those for names, those for values, and both together."""
+CONDITION_RESOLVED_SIZE_BYTES_MAX = 1024 * 1024
+"""Maximum size of a condition's or filter's text together with each use of a name or a value."""
 DOCUMENT_PATH_DEPTH_MAX = 32
 LEGACY_COMPARISONS_MAX = 2_000
 """Maximum conditions and operands of one Expected, QueryFilter or ScanFilter together.

@@ -173,9 +173,8 @@ _UPDATING: Final = replace(
     ),
     bare=("ReturnValuesOnConditionCheckFailure", "ReturnConsumedCapacity"),
 )
-_PAGING: Final = replace(
-    _READING, last=("ConditionalOperator", "Select"), bare=("ConditionalOperator",)
-)
+_CONDITIONS: Final = ("ScanFilter", "QueryFilter", "KeyConditions", "ConditionalOperator")
+_PAGING: Final = replace(_READING, last=(*_CONDITIONS, "Select"), bare=_CONDITIONS)
 _SEARCHING: Final = replace(
     _READING,
     alone=("TableName", "ReturnConsumedCapacity"),

@@ -10,10 +10,11 @@ Never here: reading items, tables or requests. Read `syntax_tree.py` first, then
 """
 
 from datamodel.expressions.conditions import Condition, parse_condition
-from datamodel.expressions.index_conditions import IndexKeyCondition
+from datamodel.expressions.index_conditions import IndexKeyCondition, bind_to_index
 from datamodel.expressions.key_conditions import (
     KeyCondition,
     KeyExpression,
+    bind_to_key,
     parse_key_condition,
     parse_key_expression,
 )
@@ -35,6 +36,8 @@ __all__ = [
     "Projection",
     "Update",
     "UpdateResult",
+    "bind_to_index",
+    "bind_to_key",
     "check_placeholders",
     "check_placeholders_allowed",
     "check_scalar_keys",

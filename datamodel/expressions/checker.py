@@ -7,17 +7,17 @@ The service checks in passes, and the first error of the first failing pass is t
  2. the number of operators;
  3. conditions: in the order of the text, for each function or operator first its operands (names and values
     defined, depth of paths), then their number, then that the first differs from the others, then their types;
-    updates: names of the changed paths, overlapping paths; then backwards, from the last action to the first,
-    all names, and backwards again values, numbers of operands and types;
+    updates: action by action in the same way, then overlapping paths;
     projections: path by path names and depth, then overlapping paths.
 
 A tree is checked once per text and names, but values differ from request to request. So pass 3 gives, besides
 the tree, a list of checks to be run on the values, in the same order; an error that needs no values is raised
 at once if no check on values comes before it, else it becomes the last check of that list.
 
-Source: order and texts as observed on the service, mostly by the authors of dynalite.
+Source: order and texts as observed on the service, by the authors of dynalite and, newer, of ExtendDB.
 """
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, NoReturn, TypeAlias, assert_never
@@ -82,8 +82,8 @@ _TYPES_BY_SECTION: Final = {
 _LONG_TYPE_NAMES: Final = {
     "S": "STRING",
     "N": "NUMBER",
-    "B": "BINARY",
-    "BOOL": "BOOLEAN",
+    "B": "Binary",
+    "BOOL": "BOOL",
     "NULL": "NULL",
     "M": "MAP",
     "L": "LIST",
@@ -105,6 +105,8 @@ class Usage:
         top_level_attributes: Names of the item's attributes, each once, in the order of the text.
         nested_attributes: Names of the attributes into which a path leads (`a.b`, `a[0]`).
         checks: To be run on the values in this order; each raises ValidationError.
+        names_size: Of a condition: the bytes of the names behind its placeholders, counted at each use.
+        value_uses: Of a condition: each placeholder for a value, and how often it is used.
     """
 
     names_used: frozenset[str]
@@ -112,6 +114,8 @@ class Usage:
     top_level_attributes: tuple[str, ...]
     nested_attributes: tuple[str, ...]
     checks: tuple[Check, ...]
+    names_size: int = 0
+    value_uses: tuple[tuple[str, int], ...] = ()
 
 
 class _DeferredError(Exception):
@@ -127,8 +131,9 @@ class _Checker:
         self.kind = kind
         self.names = names
         self.names_used: set[str] = set()
+        self.names_size = 0
+        self.values_used: Counter[str] = Counter()
         # Dicts as ordered sets.
-        self.values_used: dict[str, None] = {}
         self.top_level: dict[str, None] = {}
         self.nested: dict[str, None] = {}
         self.checks: list[Check] = []
@@ -140,6 +145,8 @@ class _Checker:
             tuple(self.top_level),
             tuple(self.nested),
             tuple(self.checks),
+            self.names_size,
+            tuple(self.values_used.items()),
         )
 
     def error(self, text: str) -> ValidationError:
@@ -178,6 +185,7 @@ class _Checker:
                 "An expression attribute name used in the document path is not defined; "
                 f"attribute name: {alias}"
             )
+        self.names_size += len(name.encode())
         return name
 
     def path(self, path: Path) -> Path:
@@ -198,9 +206,9 @@ class _Checker:
 
     def value(self, value: Value) -> None:
         name = value.name
-        if name in self.values_used:
+        self.values_used[name] += 1
+        if self.values_used[name] > 1:
             return
-        self.values_used[name] = None
 
         def check(values: Values) -> None:
             if name not in values:
@@ -375,30 +383,9 @@ class _Checker:
             )
 
     def actions(self, actions: tuple[Action, ...]) -> tuple[Action, ...]:
-        targets = [self.path(action.path) for action in actions]
-        self.check_overlaps(targets)
-        for action in reversed(actions):
-            if action.value is not None:
-                self.look_up_names(action.value)
-        checked = [
-            self.action(action, target)
-            for action, target in zip(reversed(actions), reversed(targets), strict=True)
-        ]
-        checked.reverse()
-        return tuple(checked)
-
-    def look_up_names(self, operand: Operand | Arithmetic) -> None:
-        """Fails on the first name of a right side that is not defined."""
-        if isinstance(operand, Path):
-            for part in operand.elements:
-                if isinstance(part, Alias):
-                    self.name(part)
-        elif isinstance(operand, Function):
-            for argument in operand.arguments:
-                self.look_up_names(argument)
-        elif isinstance(operand, Arithmetic):
-            self.look_up_names(operand.left)
-            self.look_up_names(operand.right)
+        checked = tuple([self.action(action, self.path(action.path)) for action in actions])
+        self.check_overlaps([action.path for action in checked])
+        return checked
 
     def action(self, action: Action, target: Path) -> Action:
         value = action.value

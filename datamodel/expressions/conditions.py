@@ -12,6 +12,7 @@ Source: behaviour of the service as observed by the authors of ScyllaDB's Altern
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
+from datamodel.errors import ValidationError
 from datamodel.expressions.checker import Usage, check_condition
 from datamodel.expressions.operands import Item, Values, compile_operand
 from datamodel.expressions.parse_cache import ParseCache
@@ -28,7 +29,15 @@ from datamodel.expressions.syntax_tree import (
     Path,
     Value,
 )
-from datamodel.items.attribute_values import SET_TYPES, AttributeValue, binary, compare, equal
+from datamodel.items.attribute_values import (
+    SET_TYPES,
+    AttributeValue,
+    binary,
+    compare,
+    equal,
+    value_size,
+)
+from datamodel.limits import CONDITION_RESOLVED_SIZE_BYTES_MAX
 
 Test: TypeAlias = Callable[[Item, Values], bool]
 
@@ -50,7 +59,10 @@ class Condition:
     __slots__ = (
         "_checks",
         "_literals",
+        "_names_size",
         "_test",
+        "_use_count",
+        "_value_uses",
         "names_used",
         "nested_attributes",
         "top_level_attributes",
@@ -68,6 +80,8 @@ class Condition:
         # The literals of the tree, if the condition makes many comparisons (`is_repetitive`).
         self._literals = None if tree is None or not is_repetitive(tree) else literals_of(tree)
         self._checks = usage.checks
+        self._names_size, self._value_uses = usage.names_size, usage.value_uses
+        self._use_count = sum(count for _, count in usage.value_uses)
         self.names_used = usage.names_used
         self.values_used = usage.values_used
         self.top_level_attributes = usage.top_level_attributes
@@ -82,6 +96,28 @@ class Condition:
         """
         for check in self._checks:
             check(values)
+
+    def check_size(
+        self, kind: str, text: str, values: Values, values_size: int | None = None
+    ) -> None:
+        """Check the size of a client's expression with its names and checked values at each place of use.
+
+        Args:
+            kind: Name of the request member, for the error.
+            text: The expression.
+            values: Normal values.
+            values_size: The bytes of all values, if known. Small values are then not measured one by one.
+
+        Raises:
+            ValidationError: It is too large.
+        """
+        room = CONDITION_RESOLVED_SIZE_BYTES_MAX - len(text) - self._names_size
+        if values_size is not None and self._use_count * values_size <= room:
+            return
+        if sum(count * value_size(values[name]) for name, count in self._value_uses) > room:
+            raise ValidationError(
+                f"Invalid {kind}: Expression size has exceeded the maximum allowed size;"
+            )
 
     def prepare(self, values: Values) -> Values:
         """Return the request's values in the form for `evaluate`. This saves work if there are several items."""

@@ -7,16 +7,25 @@ Source: texts and order for keys of several attributes as observed on the servic
 dynamodb-conformance (October 2026); keys of one attribute have the texts of a table's key.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from datamodel.errors import ValidationError
-from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.attribute_values import AttributeValue, value_size
 from datamodel.items.global_indexes import GlobalIndex
-from datamodel.items.key_encoding import SortCondition
-from datamodel.items.local_indexes import check_item_index_keys, keys_of_global_indexes
+from datamodel.items.key_encoding import (
+    SORT_KEY_TOO_LONG,
+    SortCondition,
+    check_partition_value,
+    check_sort_value,
+)
+from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
-_NOT_SUPPORTED = "Query key condition not supported"
+_INVALID = "One or more parameter values were invalid: "
+_PARTITION_KEYS_TOO_LONG = (
+    f"{_INVALID}Aggregated size of all hash keys has exceeded the size limit of "
+    f"{PARTITION_KEY_SIZE_BYTES_MAX} bytes"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,33 +58,59 @@ def bind_to_index(terms: Mapping[str, SortCondition], index: GlobalIndex) -> Ind
     Raises:
         ValidationError: The conditions do not fit the index's key.
     """
-    count, key_count = len(terms), len(index.keys)
-    if count > key_count:
-        raise ValidationError(
-            f"The number of query conditions ({count}) exceeds the number of key attributes defined in "
-            f"the schema ({key_count})"
-        )
-    _check_partition_keys(terms, index)
-    partition_values: list[AttributeValue] = []
-    for name, kind in index.partition_keys:
-        (value,) = terms[name].operands
-        check_index_condition_value(index, name, kind, value)
-        partition_values.append(value)
-    check_attributes(terms, index)
+    check_count(terms, len(index.keys))
+    if index.has_multi_attribute_key:
+        _check_partition_keys(terms, index)
+    partition = [partition_value(terms, name, kind) for name, kind in index.partition_keys]
+    if any(name not in index.key_names for name in terms):
+        # The service's error names the key attribute without a condition, not the attribute that is no key.
+        raise _missed(next(name for name, _ in index.sort_keys if name not in terms))
     check_sort_key_gaps(index, terms)
-    equal: list[AttributeValue] = []
-    sort: SortCondition | None = None
-    for name, kind in index.sort_keys:
-        term = terms.get(name)
-        if term is None:
-            break
+    ranges = {
+        name: typed_term(terms, name, kind) for name, kind in index.sort_keys if name in terms
+    }
+    for (name, _), value in zip(index.partition_keys, partition, strict=True):
+        check_partition_value(name, value)
+    # One attribute's size is checked above and below; the sum only matters for several.
+    if len(partition) > 1 and sum(map(value_size, partition)) > PARTITION_KEY_SIZE_BYTES_MAX:
+        raise ValidationError(_PARTITION_KEYS_TOO_LONG)
+    for name, term in ranges.items():
         for operand in term.operands:
-            check_index_condition_value(index, name, kind, operand)
-        if term.op == "=":
-            equal.append(term.operands[0])
-        else:
-            sort = term
-    return IndexKeyCondition(tuple(partition_values), tuple(equal), sort)
+            check_sort_value(name, operand)
+    sizes = (max(map(value_size, term.operands)) for term in ranges.values())
+    if len(ranges) > 1 and sum(sizes) > SORT_KEY_SIZE_BYTES_MAX:
+        raise ValidationError(SORT_KEY_TOO_LONG)
+    equal = [term.operands[0] for term in ranges.values() if term.op == "="]
+    sort = next((term for term in ranges.values() if term.op != "="), None)
+    return IndexKeyCondition(tuple(partition), tuple(equal), sort)
+
+
+def check_count(terms: Mapping[str, SortCondition], key_count: int) -> None:
+    """Refuse conditions on more attributes than the key has. That comes before a missing key."""
+    if len(terms) > key_count:
+        raise ValidationError(
+            f"The number of query conditions ({len(terms)}) exceeds the number of key attributes "
+            f"defined in the schema ({key_count})"
+        )
+
+
+def typed_term(terms: Mapping[str, SortCondition], name: str, kind: str) -> SortCondition:
+    """Return the condition on a key attribute of this type. Refuses none, and values of another type."""
+    term = terms.get(name)
+    if term is None:
+        raise _missed(name)
+    for operand in term.operands:
+        if kind not in operand:
+            raise ValidationError(f"{_INVALID}Condition parameter type does not match schema type")
+    return term
+
+
+def partition_value(terms: Mapping[str, SortCondition], name: str, kind: str) -> AttributeValue:
+    """Return the value that a partition key attribute must equal. Refuses any other condition on it."""
+    term = typed_term(terms, name, kind)
+    if term.op != "=":
+        raise ValidationError("Query key condition not supported")
+    return term.operands[0]
 
 
 def _check_partition_keys(terms: Mapping[str, SortCondition], index: GlobalIndex) -> None:
@@ -83,24 +118,10 @@ def _check_partition_keys(terms: Mapping[str, SortCondition], index: GlobalIndex
     missing = [
         name for name, _ in index.partition_keys if name not in terms or terms[name].op != "="
     ]
-    if not missing:
-        return
-    if index.has_multi_attribute_key:
+    if missing:
         raise ValidationError(
             f"HASH key attributes {', '.join(missing)} must have equality conditions specified in the query"
         )
-    raise ValidationError(_NOT_SUPPORTED) if missing[0] in terms else _missed(missing[0])
-
-
-def check_attributes(names: Collection[str], index: GlobalIndex) -> None:
-    """Check that there are conditions on key attributes alone, no more of them than the key has.
-
-    Raises:
-        ValidationError: With the service's text.
-    """
-    if any(name not in index.key_names for name in names):
-        # The service's error names the key attribute without a condition, not the attribute that is no key.
-        raise _missed(next(name for name, _ in index.sort_keys if name not in names))
 
 
 def check_sort_key_gaps(index: GlobalIndex, terms: Mapping[str, SortCondition]) -> None:
@@ -120,23 +141,6 @@ def check_sort_key_gaps(index: GlobalIndex, terms: Mapping[str, SortCondition]) 
             )
         if term is None or term.op != "=":
             open_names.append(name)
-
-
-def check_index_condition_value(
-    index: GlobalIndex, name: str, kind: str, value: AttributeValue
-) -> None:
-    """Check what a query compares a key attribute with: it must be a value that the key can have.
-
-    Raises:
-        ValidationError: With the service's text.
-    """
-    if kind not in value:
-        raise ValidationError(
-            "One or more parameter values were invalid: "
-            "Condition parameter type does not match schema type"
-        )
-    keys = [key for key in keys_of_global_indexes((index,)) if key.sort_name == name]
-    check_item_index_keys(keys, {name: value})
 
 
 def _missed(name: str) -> ValidationError:

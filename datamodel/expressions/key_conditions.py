@@ -14,7 +14,7 @@ import msgspec
 
 from datamodel.errors import ValidationError
 from datamodel.expressions.checker import Usage, Values, check_condition
-from datamodel.expressions.index_conditions import IndexKeyCondition, bind_to_index
+from datamodel.expressions.index_conditions import check_count, partition_value, typed_term
 from datamodel.expressions.parse_cache import ParseCache
 from datamodel.expressions.parser import parse_condition_text
 from datamodel.expressions.syntax_tree import (
@@ -31,9 +31,13 @@ from datamodel.expressions.syntax_tree import (
     Value,
 )
 from datamodel.items.attribute_values import AttributeValue
-from datamodel.items.global_indexes import GlobalIndex
-from datamodel.items.key_encoding import KeySchema, SortCondition, SortOperator
-from datamodel.items.local_indexes import IndexKey, check_condition_count, check_condition_value
+from datamodel.items.key_encoding import (
+    KeySchema,
+    SortCondition,
+    SortOperator,
+    check_partition_value,
+    check_sort_value,
+)
 
 _KIND: Final = "KeyConditionExpression"
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
@@ -45,14 +49,10 @@ class KeyCondition(msgspec.Struct, frozen=True):
     Attributes:
         partition_value: The value of the partition key, one that it can have.
         sort: The condition on the sort key, if any; its operands are values that the key can have.
-        names_used: Placeholders for names in the expression, `#` included.
-        values_used: Placeholders for values in it, `:` included.
     """
 
     partition_value: AttributeValue
     sort: SortCondition | None
-    names_used: frozenset[str]
-    values_used: frozenset[str]
 
 
 class _Term(msgspec.Struct, frozen=True):
@@ -63,8 +63,8 @@ class _Term(msgspec.Struct, frozen=True):
 class KeyExpression:
     """A parsed key condition, before the table is known. Immutable; shared by requests alike.
 
-    The service's order is: parse (`parse_key_expression`), `check_values`, the request's other expressions,
-    unused placeholders, `check_shape`, whether the table exists, `bind`.
+    The service's order is: the filter, parse (`parse_key_expression`), `check_values`, the projection,
+    unused placeholders, `check_shape`, whether the table exists, `bind_to_key`.
 
     Attributes:
         names_used: Placeholders for names in it, `#` included.
@@ -117,58 +117,32 @@ class KeyExpression:
         term = self._terms.get(attribute)
         return () if term is None else term.placeholders
 
-    def bind(
-        self, values: Values, schema: KeySchema, index: IndexKey | None = None
-    ) -> KeyCondition:
-        """The condition on a table's key, or on that of `index`. The other checks must have passed.
-
-        Raises:
-            ValidationError: It does not fit the key.
-        """
-        terms = self._terms
-        # Reported before a missing key, which would be just as true.
-        check_condition_count(schema, len(terms))
-        partition = terms.get(schema.partition_name)
-        if partition is None:
-            raise _missed(schema.partition_name)
-        if partition.operator != "=":
-            raise ValidationError("Query key condition not supported")
-        sort: _Term | None = None
-        if len(terms) > 1:
-            assert schema.sort_name is not None
-            sort = terms.get(schema.sort_name)
-            if sort is None:
-                raise _missed(schema.sort_name)
-        (partition_value,) = _operands(partition, values)
-        check_condition_value(schema, index, schema.partition_name, partition_value)
-        condition = None
-        if sort is not None:
-            assert schema.sort_name is not None
-            operands = _operands(sort, values)
-            for operand in operands:
-                check_condition_value(schema, index, schema.sort_name, operand)
-            condition = SortCondition(sort.operator, operands)
-        return KeyCondition(partition_value, condition, self.names_used, self.values_used)
-
-    def bind_to_index(self, values: Values, index: GlobalIndex) -> IndexKeyCondition:
-        """Return the condition on the key of a global index. The other checks must have passed.
-
-        Raises:
-            ValidationError: It does not fit the key.
-        """
-        terms = {
-            name: SortCondition(term.operator, _operands(term, values))
+    def terms(self, values: Values) -> dict[str, SortCondition]:
+        """The condition on each attribute, for `bind_to_key` or `bind_to_index`. The checks must have passed."""
+        return {
+            name: SortCondition(term.operator, tuple([values[each] for each in term.placeholders]))
             for name, term in self._terms.items()
         }
-        return bind_to_index(terms, index)
 
 
-def _missed(name: str) -> ValidationError:
-    return ValidationError(f"Query condition missed key schema element: {name}")
+def bind_to_key(terms: Mapping[str, SortCondition], schema: KeySchema) -> KeyCondition:
+    """The condition on the key of a table or a local index, from the conditions by attribute.
 
-
-def _operands(term: _Term, values: Values) -> tuple[AttributeValue, ...]:
-    return tuple([values[placeholder] for placeholder in term.placeholders])
+    Raises:
+        ValidationError: They do not fit the key.
+    """
+    check_count(terms, 1 if schema.sort_name is None else 2)
+    value = partition_value(terms, schema.partition_name, schema.partition_type)
+    if len(terms) == 1:
+        check_partition_value(schema.partition_name, value)
+        return KeyCondition(value, None)
+    assert schema.sort_name is not None
+    assert schema.sort_type is not None
+    sort = typed_term(terms, schema.sort_name, schema.sort_type)
+    check_partition_value(schema.partition_name, value)
+    for operand in sort.operands:
+        check_sort_value(schema.sort_name, operand)
+    return KeyCondition(value, sort)
 
 
 # --- the form of a key condition ---------------------------------------------------------------------------
@@ -282,4 +256,4 @@ def parse_key_condition(
     expression = parse_key_expression(text, names)
     expression.check_values(values)
     expression.check_shape()
-    return expression.bind(values, schema)
+    return bind_to_key(expression.terms(values), schema)

@@ -132,10 +132,6 @@ class LegacyUpdate(Update):
             Usage(frozenset(), placeholders, names, (), ()),
         )
 
-    def statement_size_max(self, values_size: int) -> int:
-        """The size limit of an update expression does not apply to AttributeUpdates."""
-        return 0
-
     def apply(
         self,
         item: Item,

@@ -150,7 +150,7 @@ class Parser:
         self.index = 0
         self.section = 0
         self.result = ParsedExpression()
-        if len(self.tokens) == 1:
+        if not text:
             raise ValidationError(f"Invalid {kind}: The expression can not be empty;")
 
     # --- tokens and faults

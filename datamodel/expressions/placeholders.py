@@ -8,7 +8,7 @@ its own client for DAX has them.
 """
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 from datamodel.errors import ValidationError
@@ -57,14 +57,13 @@ def check_placeholders_allowed(
 
 
 def read_placeholders(
-    names: Mapping[str, str] | None, values: Mapping[str, Any] | None, depth: int = 1
+    names: Mapping[str, str] | None, values: Mapping[str, Any] | None
 ) -> dict[str, AttributeValue]:
     """Check both maps by themselves: neither empty nor too large, their keys placeholders, their values sound.
 
     Args:
         names: `ExpressionAttributeNames`, None if not in the request.
         values: `ExpressionAttributeValues`, None if not in the request.
-        depth: Level at which values count as standing, 1 at the top of an item.
 
     Returns:
         The normal values by placeholder; empty if there are none.
@@ -88,7 +87,7 @@ def read_placeholders(
     if values is None:
         return {}
     _check_keys(_VALUES, values, _is_value_key)
-    normal, values_size = normalise_values(values, depth)
+    normal, values_size = normalise_values(values)
     values_size += sum(map(len, values))
     _check_size(values_size, f"{_VALUES} exceeds max size")
     _check_size(size + values_size, f"Combined size of {_NAMES} and {_VALUES} exceeds max size")
@@ -145,21 +144,19 @@ def _check_unused(member: str, given: Mapping[str, Any], used: Collection[str]) 
         )
 
 
-def check_scalar_keys(
-    nested_attributes: Collection[str], key_names: Collection[str], what: str = "Key"
-) -> None:
+def check_scalar_keys(names: Iterable[str], others: Collection[str], what: str = "Key") -> None:
     """Check that an expression looks into no key attribute, which is never a map or list.
 
     Args:
-        nested_attributes: `nested_attributes` of the expression.
-        key_names: Key attributes of the table, or of its indexes.
-        what: `Key` for those of the table, `IndexKey` for those of an index.
+        names: Either the expression's `nested_attributes` or the key attributes. The first fault is named.
+        others: The other of the two.
+        what: The error's word for the key: `Key` or `IndexKey`.
 
     Raises:
         ValidationError: It does.
     """
-    for name in nested_attributes:
-        if name in key_names:
+    for name in names:
+        if name in others:
             raise ValidationError(
                 "Key attributes must be scalars; list random access '[]' and map lookup '.' "
                 f"are not allowed: {what}: {name}"

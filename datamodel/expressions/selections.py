@@ -5,7 +5,7 @@ from typing import Any
 
 from datamodel.errors import ValidationError
 from datamodel.expressions.conditions import parse_condition
-from datamodel.expressions.key_conditions import parse_key_expression
+from datamodel.expressions.key_conditions import bind_to_key, parse_key_expression
 from datamodel.expressions.placeholders import (
     check_placeholders,
     check_placeholders_allowed,
@@ -67,7 +67,7 @@ class Selection:
         Raises:
             ValidationError: The expressions do not fit the table's key.
         """
-        bound = None if self._keys is None else self._keys.bind(self.values, schema)
+        bound = None if self._keys is None else bind_to_key(self._keys.terms(self.values), schema)
         for expression in (self._projection, self._filter):
             if expression is not None:
                 check_scalar_keys(expression.nested_attributes, schema.names)

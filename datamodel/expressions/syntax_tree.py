@@ -9,6 +9,7 @@ recursively, a frame or two per level, is safe. Whoever builds one without text 
 take any number of terms for that.
 """
 
+from collections.abc import Iterator
 from typing import Literal as OneOf
 from typing import TypeAlias
 
@@ -137,3 +138,15 @@ class Action(msgspec.Struct, frozen=True):
     section: Section
     path: Path
     value: Operand | Arithmetic | None = None
+
+
+def operands_in(value: Operand | Arithmetic | None) -> Iterator[Operand]:
+    """The paths and values in the right side of an action, in the order of the text."""
+    if isinstance(value, Arithmetic):
+        yield from operands_in(value.left)
+        yield from operands_in(value.right)
+    elif isinstance(value, Function):
+        for argument in value.arguments:
+            yield from operands_in(argument)
+    elif value is not None:
+        yield value

@@ -8,7 +8,7 @@ everything else is shared between the old item, the values and the new item, so 
 Source: behaviour and texts as observed on the service, mostly by the authors of ScyllaDB's Alternator.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from datamodel.errors import ValidationError
@@ -26,6 +26,7 @@ from datamodel.expressions.syntax_tree import (
     Operand,
     Path,
     Value,
+    operands_in,
 )
 from datamodel.expressions.update_parser import parse_update_text
 from datamodel.items.attribute_values import (
@@ -48,6 +49,8 @@ INVALID_PATH: Final = "The document path provided in the update expression is in
 INCORRECT_TYPE: Final = "An operand in the update expression has an incorrect data type"
 STATEMENT_MARK: Final = "+"
 """The prefix of an update that only a PartiQL statement can ask for. No valid expression begins with it."""
+SUM: Final = "{N,HD,DOUBLE,FLOAT}"
+"""The service's name for the type of a sum or a difference."""
 TOO_LARGE: Final = "Item size to update has exceeded the maximum allowed size"
 
 
@@ -86,9 +89,10 @@ class Update:
         names_used: Placeholders for names in it, `#` included.
         values_used: Placeholders for values in it, `:` included.
         top_level_attributes: The item's attributes that it reads or changes, each once.
-        nested_attributes: Names of the attributes into which a path leads.
+        nested_attributes: Names of the attributes into which a target leads, or a path that is copied.
+        nested_operands: Names of the attributes into which an operand of a function or a sum leads.
         changed_attributes: The item's attributes that it changes, in whole or in part, each once.
-        creates_item: Whether it makes an item where there is none: unless it only removes attributes or members of sets.
+        creates_item: Whether it makes an item where there is none: unless it has only REMOVE and DELETE.
     """
 
     __slots__ = (
@@ -103,12 +107,13 @@ class Update:
         "creates_item",
         "names_used",
         "nested_attributes",
+        "nested_operands",
         "top_level_attributes",
         "touched",
         "values_used",
     )
 
-    def __init__(self, actions: Iterable[Action] | None, usage: Usage = NO_USAGE) -> None:
+    def __init__(self, actions: Sequence[Action] | None, usage: Usage = NO_USAGE) -> None:
         """An update from actions, checked by `checker` or built by hand with paths that do not overlap.
 
         Args:
@@ -125,7 +130,11 @@ class Update:
         self.names_used = usage.names_used
         self.values_used = usage.values_used
         self.top_level_attributes = usage.top_level_attributes
-        self.nested_attributes = usage.nested_attributes
+        sides = [action.value for action in actions or ()]
+        self.nested_attributes = _entered((*self.touched, *sides))
+        self.nested_operands = _entered(
+            each for side in sides if not isinstance(side, Path) for each in operands_in(side)
+        )
         self.changed_attributes = self._projection.top_level_attributes
         self.creates_item = not steps or not all(step.is_removal for step in steps)
         self._statement_size, self._statement_values = statement_size(actions or ())
@@ -171,13 +180,23 @@ class Update:
                 )
 
     def assigned_types(self, values: Values) -> dict[str, str]:
-        """Types that the update gives whole attributes, by their names, as far as its text alone tells."""
+        """Types that the update gives whole attributes, by their names, as far as its text alone tells.
+
+        A sum or a difference has the type `SUM`.
+        """
         types: dict[str, str] = {}
         for step in self._steps:
             source = step.source
-            if source is not None and len(step.path.elements) == 1:
-                value = values[source.name] if isinstance(source, Value) else source.value
-                types[step.name] = next(iter(value))
+            if len(step.path.elements) > 1 or source is None or isinstance(source, Path):
+                continue
+            if isinstance(source, Value):
+                types[step.name] = next(iter(values[source.name]))
+            elif isinstance(source, Literal):
+                types[step.name] = type_of(source.value)
+            elif isinstance(source, Arithmetic) or source.name in ("+", "-"):
+                types[step.name] = SUM
+            elif source.name == "list_append":
+                types[step.name] = "L"
         return types
 
     def apply(
@@ -239,6 +258,12 @@ class Update:
         return changes
 
 
+def _entered(operands: Iterable[object]) -> tuple[str, ...]:
+    """The names of the attributes into which the paths among these lead, each once."""
+    paths = [each.elements for each in operands if isinstance(each, Path)]
+    return tuple(dict.fromkeys(str(path[0]) for path in paths if len(path) > 1))
+
+
 def _least_size(value: AttributeValue, sizes: dict[int, int]) -> int:
     """Return a lower bound on a value's size in bytes, which is close for large values.
 
@@ -267,7 +292,7 @@ class _Step:
         path: What it changes.
         name: The first element of the path.
         is_removal: Whether it can only remove.
-        source: The value that the request itself has for it, None if there is more to it than that.
+        source: Its right side, None if it has none.
         change: The new value at the path for an item and values; None to remove it.
     """
 
@@ -277,7 +302,7 @@ class _Step:
         self.path = action.path
         self.name = str(action.path.elements[0])
         self.is_removal = action.section in ("REMOVE", "DELETE")
-        self.source = action.value if isinstance(action.value, Value | Literal) else None
+        self.source = action.value
         self.change = _compile_action(action)
 
 

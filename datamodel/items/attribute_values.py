@@ -121,6 +121,22 @@ def normalise_value(raw: object, depth: int = 1) -> tuple[AttributeValue, int]:
     return _normalise_other(raw, kind, content)
 
 
+def normalise_operand(raw: object) -> tuple[AttributeValue, int]:
+    """Check a value of an expression or a condition like `normalise_value`.
+
+    It may have one level more than can be stored, unless a list or map stands there.
+    """
+    try:
+        return normalise_value(raw)
+    except ValidationError as error:
+        if error.message != TOO_DEEP:
+            raise
+    value, size = normalise_value(raw, 0)
+    if any("M" in each or "L" in each for each in _beyond_nesting_limit(value)):
+        raise ValidationError(TOO_DEEP)
+    return value, size
+
+
 def _normalise_other(raw: AttributeValue, kind: str, content: object) -> tuple[AttributeValue, int]:
     """The rarer types, and what is no value at all."""
     if kind not in TYPES or content is None:
@@ -583,6 +599,12 @@ def check_nesting(value: AttributeValue) -> None:
     Raises:
         ValidationError: More than `NESTING_DEPTH_MAX` levels.
     """
+    if _beyond_nesting_limit(value):
+        raise ValidationError(TOO_DEEP)
+
+
+def _beyond_nesting_limit(value: AttributeValue) -> list[AttributeValue]:
+    """The values inside it at the first level that cannot be stored."""
     level: list[AttributeValue] = [value]
     for _ in range(NESTING_DEPTH_MAX):
         below: list[AttributeValue] = []
@@ -592,9 +614,9 @@ def check_nesting(value: AttributeValue) -> None:
             elif "L" in member:
                 below.extend(member["L"])
         if not below:
-            return
+            return below
         level = below
-    raise ValidationError(TOO_DEEP)
+    return level
 
 
 def _base64_size(text: str) -> int:

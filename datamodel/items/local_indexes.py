@@ -14,7 +14,7 @@ from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue, binary
-from datamodel.items.key_encoding import KeySchema, check_partition_value, check_sort_value
+from datamodel.items.key_encoding import KeySchema
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
 ProjectionType: TypeAlias = Literal["ALL", "INCLUDE", "KEYS_ONLY"]
@@ -140,44 +140,6 @@ def check_item_index_keys(
                     f"{key_value_size(value)} bytes Max Size: {_size_max(index)} bytes "
                     f"IndexName: {index.name}"
                 )
-
-
-def check_condition_count(schema: KeySchema, count: int) -> None:
-    """Check that a query has conditions on no more attributes than the key has.
-
-    Raises:
-        ValidationError: With the service's text.
-    """
-    if count > len(schema.names):
-        raise ValidationError(
-            f"The number of query conditions ({count}) exceeds the number of key attributes defined in "
-            f"the schema ({len(schema.names)})"
-        )
-
-
-def check_condition_value(
-    schema: KeySchema, index: IndexKey | None, name: str, value: AttributeValue
-) -> None:
-    """Check what a query compares a key with: it must be a value that the key can have.
-
-    Args:
-        schema: Keys of the table or index that is queried.
-        index: The index, if it is one.
-        name: Which of the keys.
-        value: What it is compared with.
-
-    Raises:
-        ValidationError: With the service's text.
-    """
-    is_partition = name == schema.partition_name
-    if (schema.partition_type if is_partition else schema.sort_type) not in value:
-        raise ValidationError(f"{_INVALID}Condition parameter type does not match schema type")
-    if is_partition:
-        check_partition_value(name, value)
-    elif index is None:
-        check_sort_value(name, value)
-    else:
-        check_item_index_keys((index,), {name: value})
 
 
 def check_updated_index_keys(

@@ -433,7 +433,13 @@ def _update(tree: UpdateStatement, parameters: Parameters) -> Update:
             raise
     except ValidationError as error:
         raise _without_member(error) from error
-    return Update(table, actions, where, tree.returning, (*update.nested_attributes, *nested))
+    return Update(
+        table,
+        actions,
+        where,
+        tree.returning,
+        (*update.nested_attributes, *update.nested_operands, *nested),
+    )
 
 
 class _AssignedReader(OperandReader):

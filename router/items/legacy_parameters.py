@@ -13,20 +13,7 @@ from typing import Any, Final
 from datamodel.api.requests.items import AttributeValueUpdate, ExpectedAttributeValue
 from datamodel.api.requests.items import Condition as ConditionMember
 from datamodel.errors import ValidationError
-from datamodel.expressions import (
-    Condition,
-    IndexKeyCondition,
-    KeyCondition,
-    Projection,
-    Update,
-    read_condition,
-    read_update,
-)
-from datamodel.expressions.index_conditions import (
-    bind_to_index,
-    check_attributes,
-    check_index_condition_value,
-)
+from datamodel.expressions import Condition, Projection, Update, read_condition, read_update
 from datamodel.expressions.legacy import LegacyAction, LegacyTerm, condition_text, update_text
 from datamodel.expressions.syntax_tree import Path
 from datamodel.expressions.updates import TOO_LARGE
@@ -37,18 +24,18 @@ from datamodel.items.attribute_values import (
     AttributeValue,
     check_name_sizes,
     compare,
+    normalise_operand,
     normalise_value,
     type_of,
 )
-from datamodel.items.global_indexes import GlobalIndex
-from datamodel.items.key_encoding import KeySchema, SortCondition, SortOperator
-from datamodel.items.local_indexes import IndexKey, check_condition_value
-from datamodel.limits import ITEM_SIZE_BYTES_MAX, LEGACY_COMPARISONS_MAX
+from datamodel.items.key_encoding import SortCondition, SortOperator
+from datamodel.limits import EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX, LEGACY_COMPARISONS_MAX
 
 _INVALID: Final = "One or more parameter values were invalid: "
 
 _ANY: Final = TYPES
 _SCALARS: Final = frozenset(("S", "N", "B"))
+_MEMBERS: Final = _SCALARS | {"BOOL", "NULL"}
 # Operator: (fewest operands, most operands, types of operands).
 _OPERATORS: Final[Mapping[str, tuple[int, int | None, frozenset[str]]]] = {
     "EQ": (1, 1, _ANY),
@@ -59,8 +46,8 @@ _OPERATORS: Final[Mapping[str, tuple[int, int | None, frozenset[str]]]] = {
     "GT": (1, 1, _SCALARS),
     "NOT_NULL": (0, 0, _ANY),
     "NULL": (0, 0, _ANY),
-    "CONTAINS": (1, 1, _SCALARS),
-    "NOT_CONTAINS": (1, 1, _SCALARS),
+    "CONTAINS": (1, 1, _MEMBERS),
+    "NOT_CONTAINS": (1, 1, _MEMBERS),
     "BEGINS_WITH": (1, 1, frozenset(("S", "B"))),
     "IN": (1, None, _SCALARS),
     "BETWEEN": (2, 2, _SCALARS),
@@ -76,7 +63,6 @@ _SORT_OPERATORS: Final[Mapping[str, SortOperator]] = {
 }
 _ADDABLE: Final = frozenset(("N", "SS", "NS", "BS", "L"))
 _DELETABLE: Final = frozenset(("SS", "NS", "BS"))
-_KEY_CONDITIONS_MAX: Final = 2
 
 
 # --- which parameters come together --------------------------------------------------------------------------
@@ -130,7 +116,7 @@ def _check_conditional_operator(legacy: Mapping[str, Any]) -> None:
 def _check_depth(values: Collection[AttributeValue]) -> None:
     for value in values:
         try:
-            normalise_value(value)
+            normalise_operand(value)
         except ValidationError as error:
             if error.message == TOO_DEEP:
                 raise
@@ -199,7 +185,7 @@ def filter_condition(
         return None
     return _condition(
         [
-            (name, member.ComparisonOperator, _operands(member))
+            (name, member.ComparisonOperator, member.AttributeValueList)
             for name, member in conditions.items()
         ],
         operator,
@@ -218,8 +204,9 @@ def expected_condition(
 
 
 def _condition(
-    parts: Sequence[tuple[str, str, Sequence[AttributeValue]]], operator: str | None
+    given: Sequence[tuple[str, str, Sequence[AttributeValue] | None]], operator: str | None
 ) -> LegacyCondition:
+    parts = [(name, comparison, _operands(comparison, raw)) for name, comparison, raw in given]
     if sum(1 + len(operands) for _, _, operands in parts) > LEGACY_COMPARISONS_MAX:
         raise ValidationError(
             f"{_INVALID}More than {LEGACY_COMPARISONS_MAX} conditions and operands"
@@ -235,41 +222,36 @@ def _condition(
     return LegacyCondition(read_condition(text, None), text, values)
 
 
-def _operands(member: ConditionMember) -> list[AttributeValue]:
-    """The operands of a filter or key condition, checked."""
-    operands = [normalise_value(raw)[0] for raw in member.AttributeValueList or ()]
-    _check_operands(member.ComparisonOperator, operands)
-    return operands
-
-
-def _check_operands(operator: str, operands: Sequence[AttributeValue]) -> None:
-    """Check the number, types and order of an operator's operands."""
+def _operands(operator: str, raw: Sequence[AttributeValue] | None) -> list[AttributeValue]:
+    """Return an operator's normal operands, after checking their number, types and order."""
+    operands = [normalise_operand(each)[0] for each in raw or ()]
     fewest, most, types = _OPERATORS[operator]
     if len(operands) < fewest or (most is not None and len(operands) > most):
         raise ValidationError(
             f"{_INVALID}Invalid number of argument(s) for the {operator} ComparisonOperator"
         )
     kinds = [type_of(operand) for operand in operands]
-    if len(set(kinds)) > 1:
-        raise ValidationError(
-            f"{_INVALID}AttributeValues inside AttributeValueList must be of same type"
-        )
     if kinds and kinds[0] not in types:
         raise ValidationError(
             f"{_INVALID}ComparisonOperator {operator} is not valid for {kinds[0]} "
             "AttributeValue type"
         )
+    if len(set(kinds)) > 1:
+        raise ValidationError(
+            f"{_INVALID}AttributeValues inside AttributeValueList must be of same type"
+        )
     if operator == "BETWEEN":
         order = compare(operands[0], operands[1])
         if order is not None and order > 0:
             raise ValidationError(
-                "The BETWEEN condition was provided a range where the lower bound is greater than "
-                "the upper bound"
+                f"{_INVALID}The BETWEEN condition was provided a range where the lower bound is "
+                "greater than the upper bound"
             )
+    return operands
 
 
-def _expected_term(name: str, member: ExpectedAttributeValue) -> tuple[str, list[AttributeValue]]:
-    """Comparison operator and operands of one attribute's expectation."""
+def _expected_term(name: str, member: ExpectedAttributeValue) -> tuple[str, Sequence[Any] | None]:
+    """Comparison operator and unchecked operands of one attribute's expectation."""
     operator, listed = member.ComparisonOperator, member.AttributeValueList
     # A null value counts as absent.
     has_value = member.Value is not None
@@ -288,10 +270,7 @@ def _expected_term(name: str, member: ExpectedAttributeValue) -> tuple[str, list
                 f"{_INVALID}Value or AttributeValueList must be used with ComparisonOperator: "
                 f"{operator} for Attribute: {name}"
             )
-        raw = [member.Value] if has_value else listed or ()
-        operands = [normalise_value(value)[0] for value in raw]
-        _check_operands(operator, operands)
-        return operator, operands
+        return operator, [member.Value] if has_value else listed
     if listed is not None:
         raise ValidationError(
             f"{_INVALID}AttributeValueList can only be used with a ComparisonOperator for "
@@ -308,7 +287,7 @@ def _expected_term(name: str, member: ExpectedAttributeValue) -> tuple[str, list
         raise ValidationError(
             f"{_INVALID}Value must be provided when Exists is {exists} for Attribute: {name}"
         )
-    return "EQ", [normalise_value(member.Value)[0]]
+    return "EQ", [member.Value]
 
 
 # --- updates -------------------------------------------------------------------------------------------------
@@ -363,8 +342,8 @@ def attribute_updates(updates: Mapping[str, AttributeValueUpdate] | None) -> Leg
         placeholder = f":u{len(values)}"
         values[placeholder] = value
         actions.append((action, name, placeholder))
-    if size > ITEM_SIZE_BYTES_MAX:
-        # More than an item can have: it never becomes work for a leader.
+    if size > EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX:
+        # Removals count for no other limit. More than an expression can bring never becomes work for a leader.
         raise ValidationError(TOO_LARGE)
     text = update_text(actions)
     return LegacyChange(read_update(text, None), text, values)
@@ -373,99 +352,21 @@ def attribute_updates(updates: Mapping[str, AttributeValueUpdate] | None) -> Leg
 # --- key conditions ------------------------------------------------------------------------------------------
 
 
-class LegacyKeyConditions:
-    """KeyConditions, checked as far as possible without the table."""
+def key_conditions(conditions: Mapping[str, ConditionMember]) -> dict[str, SortCondition]:
+    """Check KeyConditions as far as possible without the table, and return the condition on each attribute.
 
-    __slots__ = ("_terms",)
-
-    def __init__(self, conditions: Mapping[str, ConditionMember], is_on_index: bool) -> None:
-        """Check the parameter KeyConditions.
-
-        Args:
-            conditions: The parameter.
-            is_on_index: Whether the request names an index, whose key may have more than two attributes.
-
-        Raises:
-            SerializationError, ValidationError: With the service's text.
-        """
-        self._terms = {
-            name: (member.ComparisonOperator, _operands(member))
-            for name, member in conditions.items()
-        }
-        if not self._terms or not is_on_index:
-            self._check_count()
-
-    @property
-    def attributes(self) -> frozenset[str]:
-        """The attributes that it has conditions on."""
-        return frozenset(self._terms)
-
-    def bind(self, schema: KeySchema, index: IndexKey | None) -> KeyCondition:
-        """The condition on a table's key, or on that of `index`.
-
-        Raises:
-            ValidationError: It does not fit the key.
-        """
-        self._check_count()
-        terms = self._terms
-        if len(terms) > 1 and schema.sort_name is None:
-            raise ValidationError("Query key condition not supported")
-        operator, operands = self._term(schema.partition_name, schema, index)
-        if operator != "=":
-            raise ValidationError("Query key condition not supported")
-        sort = None
-        if len(terms) > 1:
-            assert schema.sort_name is not None
-            sort = SortCondition(*self._term(schema.sort_name, schema, index))
-        return KeyCondition(operands[0], sort, frozenset(), frozenset())
-
-    def bind_to_index(self, index: GlobalIndex) -> IndexKeyCondition:
-        """The condition on the key of a global index.
-
-        Raises:
-            ValidationError: It does not fit the key.
-        """
-        if index.has_multi_attribute_key:
-            # The errors are those of a KeyConditionExpression; observed by the authors of ExtendDB.
-            return bind_to_index(
-                {name: SortCondition(*self._operation(name)) for name in self._terms}, index
-            )
-        self._check_count()
-        if len(self._terms) > len(index.keys):
-            raise ValidationError("Query key condition not supported")
-        terms: dict[str, SortCondition] = {}
-        for place, (name, kind) in enumerate(index.keys):
-            is_partition = place < len(index.partition_keys)
-            if name not in self._terms and not is_partition:
-                continue
-            operator, operands = self._operation(name)
-            for operand in operands:
-                check_index_condition_value(index, name, kind, operand)
-            if is_partition and operator != "=":
-                raise ValidationError("Query key condition not supported")
-            terms[name] = SortCondition(operator, operands)
-        check_attributes(self._terms, index)
-        return bind_to_index(terms, index)
-
-    def _check_count(self) -> None:
-        """Check that there are no more conditions than a key of one attribute each has place for."""
-        if not 1 <= len(self._terms) <= _KEY_CONDITIONS_MAX:
-            raise ValidationError("Conditions can be of length 1 or 2 only")
-
-    def _term(
-        self, name: str, schema: KeySchema, index: IndexKey | None
-    ) -> tuple[SortOperator, tuple[AttributeValue, ...]]:
-        operator, operands = self._operation(name)
-        for operand in operands:
-            check_condition_value(schema, index, name, operand)
-        return operator, operands
-
-    def _operation(self, name: str) -> tuple[SortOperator, tuple[AttributeValue, ...]]:
-        term = self._terms.get(name)
-        if term is None:
-            raise ValidationError(f"Query condition missed key schema element: {name}")
-        comparison, operands = term
-        operator = _SORT_OPERATORS.get(comparison)
+    Raises:
+        SerializationError, ValidationError: With the service's text.
+    """
+    if not conditions:
+        raise ValidationError("Conditions can be of length 1 or 2 only")
+    terms: dict[str, SortCondition] = {}
+    for name, member in conditions.items():
+        operands = _operands(member.ComparisonOperator, member.AttributeValueList)
+        operator = _SORT_OPERATORS.get(member.ComparisonOperator)
         if operator is None:
-            raise ValidationError("Attempted conditional constraint is not an indexable operation")
-        return operator, tuple(operands)
+            raise ValidationError(
+                f"{_INVALID}Attempted conditional constraint is not an indexable operation"
+            )
+        terms[name] = SortCondition(operator, tuple(operands))
+    return terms

@@ -15,16 +15,26 @@ from datamodel.expressions import (
     Update,
     check_placeholders,
     check_placeholders_allowed,
+    check_scalar_keys,
     parse_condition,
     parse_update,
     read_placeholders,
 )
 from datamodel.expressions.digests import DIGEST_PLACEHOLDER, DIGEST_TEXT, NEVER
-from datamodel.items.items import ReadOnlyItem, decode_item, encode_item, normalise_values
-from datamodel.items.key_encoding import encode_key
+from datamodel.expressions.statement_sizes import check_value_sizes
+from datamodel.expressions.updates import SUM
+from datamodel.items.items import (
+    ReadOnlyItem,
+    check_item_size,
+    decode_item,
+    encode_item,
+    normalise_values,
+)
+from datamodel.items.key_encoding import check_item_key, check_key, encode_key
 from datamodel.items.local_indexes import type_mismatch
 from datamodel.limits import EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX, ITEM_SIZE_BYTES_MAX
 from proto.wire.messages import (
+    PUT,
     RETURN_ALL_OLD,
     RETURN_NONE,
     Action,
@@ -63,6 +73,7 @@ class WriteExpressions:
         condition_text: For the action: the condition.
         update_text: For the action: the update.
         normal_values: What `values` was made of; None: it has to be read.
+        is_legacy: Whether they come from the parameters before expressions.
     """
 
     condition: Condition | None = None
@@ -72,6 +83,7 @@ class WriteExpressions:
     condition_text: str | None = None
     update_text: str | None = None
     normal_values: Mapping[str, Any] | None = None
+    is_legacy: bool = False
 
     def values_by_name(self) -> Mapping[str, Any]:
         """The normal values by their placeholders."""
@@ -79,43 +91,54 @@ class WriteExpressions:
             return {} if self.values is None else decode_item(self.values)
         return self.normal_values
 
-    def check_keys(self, entry: TableEntry) -> None:
+    def check_keys(self, entry: TableEntry, *, is_transacted: bool = False) -> None:
         """Check what the expressions do to key attributes of the table and its indexes.
 
         Raises:
             ValidationError: They change one of the table, give one of an index a wrong type, or look into one.
         """
         update, condition = self.update, self.condition
+        tested = () if condition is None else condition.nested_attributes
+        named = () if update is None else update.nested_attributes
         if update is not None:
             update.check_key(entry.schema.names)
-            if entry.index_keys and self.values is not None:
-                _check_assigned(update, self.values_by_name(), entry)
-            if update.nested_attributes:
-                entry.check_scalar_keys(update.nested_attributes)
-        if condition is not None and condition.nested_attributes:
-            entry.check_scalar_keys(condition.nested_attributes)
+            if entry.item_keys:
+                check_assigned(update, self.values_by_name(), entry)
+        if tested or named:
+            for nested in (named, tested) if is_transacted else (tested, named):
+                check_scalar_keys(nested, entry.schema.names)
+                check_scalar_keys(entry.index_keys, nested)
+        if update is not None and update.nested_operands:
+            # Here the table's own keys count only as keys of an index.
+            local = [index.sort_name for index in entry.local_indexes]
+            shared = entry.schema.names[:1] if local else ()
+            keys = (*shared, *local, *entry.index_keys)
+            check_scalar_keys(keys, update.nested_operands, "IndexKey")
 
     def check_size(self) -> None:
-        """Check the size of the update by itself, whatever the item.
+        """Check the size of each value, and that of the update by itself, whatever the item.
 
         Raises:
-            ValidationError: It is too large.
+            ValidationError: One is too large.
         """
-        if (
-            self.update is not None
-            and self.values is not None
-            # (A value has no more bytes than its JSON.)
-            and self.update.statement_size_max(len(self.values)) > ITEM_SIZE_BYTES_MAX
-        ):
+        size = (
+            0 if self.values is None else len(self.values)
+        )  # a value has no more bytes than its JSON
+        if size > ITEM_SIZE_BYTES_MAX and not self.is_legacy:
+            check_value_sizes(self.values_by_name())
+        if self.update is not None and self.update.statement_size_max(size) > ITEM_SIZE_BYTES_MAX:
             self.update.check_statement_size(self.values_by_name())
 
 
-def _check_assigned(update: Update, values: Mapping[str, Any], entry: TableEntry) -> None:
+def check_assigned(
+    update: Update, values: Mapping[str, Any], entry: TableEntry, sum_type: str = SUM
+) -> None:
+    """Refuse an update whose text gives an index's key another type. The error calls that of a sum `sum_type`."""
     assigned = update.assigned_types(values)
     for key in entry.item_keys:
         kind = assigned.get(key.sort_name, key.sort_type)
-        if kind != key.sort_type:
-            raise type_mismatch(key, kind)
+        if kind != key.sort_type and (kind, key.sort_type) != (SUM, "N"):
+            raise type_mismatch(key, sum_type if kind == SUM else kind)
 
 
 NO_EXPRESSIONS = WriteExpressions()
@@ -193,7 +216,6 @@ def read_expressions(
     update_text: str | None,
     names: dict[str, str] | None,
     raw_values: dict[str, Any] | None,
-    depth: int = 1,
 ) -> WriteExpressions:
     """Parse and check expressions, of which there is at least one, and the placeholders for them.
 
@@ -202,7 +224,6 @@ def read_expressions(
         update_text: UpdateExpression, or None.
         names: ExpressionAttributeNames, or None.
         raw_values: ExpressionAttributeValues, or None.
-        depth: Level at which values count as standing, 1 at the top of an item.
 
     Raises:
         SerializationError, ValidationError: With the service's text.
@@ -216,29 +237,31 @@ def read_expressions(
     known = _sound_shapes.get(shape)
     if known is not None:
         condition, update = known
-        values, size = ({}, 0) if raw_values is None else normalise_values(raw_values, depth)
+        values, size = ({}, 0) if raw_values is None else normalise_values(raw_values)
         if size < _VALUES_SIZE_SMALL:
+            if condition is not None and condition_text is not None:
+                condition.check_values(values)
+                condition.check_size("ConditionExpression", condition_text, values, size)
             if update is not None:
                 update.check_values(values)
-            if condition is not None:
-                condition.check_values(values)
             body = encode_item(values) if values else None
             return WriteExpressions(
                 condition, update, names, body, condition_text, update_text, values
             )
-    values = read_placeholders(names, raw_values, depth)
+    values = read_placeholders(names, raw_values)
     names_used: frozenset[str] = frozenset()
     values_used: frozenset[str] = frozenset()
     update = condition = None
-    if update_text is not None:
-        update = parse_update(update_text, names)
-        update.check_values(values)
-        names_used, values_used = update.names_used, update.values_used
     if condition_text is not None:
         condition = parse_condition(condition_text, names)
         condition.check_values(values)
-        names_used = names_used | condition.names_used
-        values_used = values_used | condition.values_used
+        condition.check_size("ConditionExpression", condition_text, values)
+        names_used, values_used = condition.names_used, condition.values_used
+    if update_text is not None:
+        update = parse_update(update_text, names)
+        update.check_values(values)
+        names_used = names_used | update.names_used
+        values_used = values_used | update.values_used
     check_placeholders(names, raw_values, names_used, values_used)
     _remember(shape, condition, update)
     return WriteExpressions(
@@ -282,6 +305,7 @@ def _check_legacy(request: WriteRequest) -> WriteExpressions:
         None if expected is None else expected.text,
         None if change is None else change.text,
         values,
+        is_legacy=True,
     )
 
 
@@ -343,7 +367,6 @@ def send_write(
     size: int,
     expressions: WriteExpressions,
     returns: ReturnKind,
-    check: Callable[[TableEntry, ReadOnlyItem, int], None],
 ) -> None:
     """Send one action to the leader of its partition and answer with what it did.
 
@@ -355,11 +378,10 @@ def send_write(
         size: The item's size, 0 for a key.
         expressions: The request's expressions.
         returns: What the action shall return.
-        check: Checks the item, or key, and its size against the table.
     """
     if expressions.condition_text == NEVER and expressions.update is None:
         expressions = _with_digest(call, request, expressions)
-    write = _ItemWrite(call, request, kind, item, size, expressions, returns, check)
+    write = _ItemWrite(call, request, kind, item, size, expressions, returns)
     open_table(call, request.TableName, write.send)
 
 
@@ -382,7 +404,7 @@ class _ItemWrite:
     """A write of one item until its answer."""
 
     __slots__ = (
-        "_body", "_call", "_check", "_expressions", "_group", "_item", "_kind", "_request", "_request_id",
+        "_body", "_call", "_expressions", "_group", "_item", "_kind", "_request", "_request_id",
         "_returns", "_rules_max", "_size",
     )  # fmt: skip
 
@@ -395,7 +417,6 @@ class _ItemWrite:
         size: int,
         expressions: WriteExpressions,
         returns: ReturnKind,
-        check: Callable[[TableEntry, ReadOnlyItem, int], None],
     ) -> None:
         self._call = call
         self._request = request
@@ -404,7 +425,6 @@ class _ItemWrite:
         self._size = size
         self._expressions = expressions
         self._returns = returns
-        self._check = check
         self._body = encode_item(item)
         wants_item = request.ReturnValuesOnConditionCheckFailure == ALL_OLD
         self._rules_max = call.context.rules_max() if wants_item else 0
@@ -417,12 +437,17 @@ class _ItemWrite:
 
     def _make(self, entry: TableEntry) -> Write:
         item, expressions = self._item, self._expressions
-        self._check(entry, item, self._size)
+        is_put = self._kind == PUT
+        (check_item_key if is_put else check_key)(entry.schema, item)
+        if expressions is not NO_EXPRESSIONS:
+            expressions.check_size()
+        if is_put:
+            check_item_size(self._size)
+            entry.check_indexed(item)
         if expressions is NO_EXPRESSIONS:
             key = encode_key(entry.table_id, entry.schema, item)
             action = Action(self._kind, key, self._body, self._size, returns=self._returns)
         else:
-            expressions.check_size()
             expressions.check_keys(entry)
             key = encode_key(entry.table_id, entry.schema, item)
             action = Action(

@@ -13,7 +13,7 @@ import msgspec
 
 from datamodel.api.requests.items import BatchGetItemInput, KeysAndAttributes
 from datamodel.errors import DynamoDBError, OverloadError, ValidationError
-from datamodel.expressions import Projection
+from datamodel.expressions import Projection, check_scalar_keys
 from datamodel.items.encoded_items import encode_sorted
 from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
@@ -164,7 +164,7 @@ class _Batch:
         for wanted, entry in zip(self._tables, entries, strict=True):
             seen = seen_in.setdefault(entry.name, set())
             if wanted.projection is not None:
-                entry.check_scalar_keys(wanted.projection.nested_attributes)
+                check_scalar_keys(wanted.projection.nested_attributes, entry.schema.names)
             for wish in wanted.keys:
                 _prepare(entry, wish)
                 if wish.key in seen:  # possible if a table is named twice, by name and by ARN

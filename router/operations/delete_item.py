@@ -2,7 +2,6 @@
 
 from datamodel.api.requests.items import DeleteItemInput
 from datamodel.items.items import normalise_item
-from datamodel.items.key_encoding import check_key
 from proto.wire.messages import DELETE
 from router.call import Call
 from router.items.write_path import check_expressions, check_parameters, returns_old, send_write
@@ -14,13 +13,4 @@ def handle(request: DeleteItemInput, call: Call) -> None:
     key, _ = normalise_item(request.Key)
     returns = returns_old(request.ReturnValues)
     expressions = check_expressions(request, None)
-    send_write(
-        call,
-        request,
-        DELETE,
-        key,
-        0,
-        expressions,
-        returns,
-        lambda entry, key, _: check_key(entry.schema, key),
-    )
+    send_write(call, request, DELETE, key, 0, expressions, returns)

@@ -3,7 +3,7 @@
 import msgspec
 
 from datamodel.api.requests.items import GetItemInput
-from datamodel.expressions import Projection
+from datamodel.expressions import Projection, check_scalar_keys
 from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from proto.wire.items import view_item
@@ -51,7 +51,7 @@ class _ItemRead(msgspec.Struct):
         call, key, schema = self.call, self.key, entry.schema
         check_key(schema, key)
         if self.projection is not None:
-            entry.check_scalar_keys(self.projection.nested_attributes)
+            check_scalar_keys(self.projection.nested_attributes, entry.schema.names)
         encoded = encode_key(entry.table_id, schema, key)
         usage = entry.usage
         if usage.is_watched:

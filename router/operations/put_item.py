@@ -1,8 +1,7 @@
 """PutItem: write a whole item, in place of one with the same key."""
 
 from datamodel.api.requests.items import PutItemInput
-from datamodel.items.items import ReadOnlyItem, check_item_size, normalise_read_only
-from datamodel.items.key_encoding import check_item_key
+from datamodel.items.items import normalise_read_only
 from proto.wire.messages import PUT
 from router.call import Call
 from router.items.write_path import (
@@ -13,7 +12,6 @@ from router.items.write_path import (
     returns_old,
     send_write,
 )
-from router.routing.partition_map import TableEntry
 
 
 def handle(request: PutItemInput, call: Call) -> None:
@@ -24,10 +22,4 @@ def handle(request: PutItemInput, call: Call) -> None:
     item, size = normalise_read_only(request.Item)
     returns = returns_old(request.ReturnValues)
     expressions = NO_EXPRESSIONS if plain else check_expressions(request, None)
-    send_write(call, request, PUT, item, size, expressions, returns, _check)
-
-
-def _check(entry: TableEntry, item: ReadOnlyItem, size: int) -> None:
-    check_item_size(size)
-    check_item_key(entry.schema, item)
-    entry.check_indexed(item)
+    send_write(call, request, PUT, item, size, expressions, returns)

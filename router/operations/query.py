@@ -1,21 +1,17 @@
 """Query: items of one partition key, in the order of the sort key."""
 
-from functools import partial
-
 from datamodel.api.requests.items import QueryInput
 from datamodel.errors import ValidationError
 from datamodel.expressions import (
-    KeyExpression,
     check_placeholders_allowed,
-    parse_key_expression,
     read_placeholders,
 )
 from router.call import Call
 from router.items.legacy_parameters import (
-    LegacyKeyConditions,
     check_attributes_to_get,
     check_mixing,
     filter_condition,
+    key_conditions,
 )
 from router.paging.page_answers import serve_page
 from router.paging.page_requests import (
@@ -59,6 +55,12 @@ def check(request: QueryInput) -> CheckedQuery:
     start_key = normalise_start_key(request.ExclusiveStartKey)
     if request.AttributesToGet is not None:
         check_attributes_to_get(request.AttributesToGet)
+    values = read_placeholders(names, raw_values)
+    reverse = request.ScanIndexForward is False
+    page, keys = page_request(
+        request, legacy, values, request.KeyConditionExpression, reverse=reverse
+    )
+    terms = None if request.KeyConditions is None else key_conditions(request.KeyConditions)
     check_select(
         request.Select,
         request.AttributesToGet is not None,
@@ -66,29 +68,12 @@ def check(request: QueryInput) -> CheckedQuery:
         request.IndexName is not None,
         _PREFIX,
     )
-    if request.KeyConditionExpression is None and request.KeyConditions is None:
+    if keys is not None:
+        keys.check_shape()
+        terms = keys.terms(values)
+    if terms is None:
         raise ValidationError(
             "Either the KeyConditions or KeyConditionExpression parameter must be specified "
             "in the request."
         )
-    values = read_placeholders(names, raw_values)
-    key_expression: KeyExpression | None = None
-    if request.KeyConditionExpression is not None:
-        key_expression = parse_key_expression(request.KeyConditionExpression, names)
-    reverse = request.ScanIndexForward is False
-    page = page_request(request, legacy, values, key_expression, reverse=reverse)
-    if key_expression is None:
-        assert request.KeyConditions is not None, "checked before"
-        keys = LegacyKeyConditions(request.KeyConditions, request.IndexName is not None)
-        return CheckedQuery(
-            request, page, start_key, keys.attributes, keys.bind, keys.bind_to_index
-        )
-    key_expression.check_shape()
-    return CheckedQuery(
-        request,
-        page,
-        start_key,
-        key_expression.attributes,
-        partial(key_expression.bind, values),
-        partial(key_expression.bind_to_index, values),
-    )
+    return CheckedQuery(request, page, start_key, terms)

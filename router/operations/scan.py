@@ -51,7 +51,7 @@ def check(request: ScanInput) -> CheckedScan:
     legacy = filter_condition(request.ScanFilter, request.ConditionalOperator)
     start_key = normalise_start_key(request.ExclusiveStartKey)
     values = read_placeholders(names, raw_values)
-    page = page_request(request, legacy, values)
+    page, _ = page_request(request, legacy, values)
     check_select(
         request.Select,
         request.AttributesToGet is not None,

@@ -1,6 +1,7 @@
 """TransactGetItems: up to 100 items of any tables as they were together at one moment."""
 
 from datamodel.api.requests.transactions import Get, TransactGetItemsInput
+from datamodel.expressions import check_scalar_keys
 from datamodel.items.items import Item, normalise_item
 from datamodel.items.key_encoding import check_key, check_partition_value
 from router.call import Call
@@ -28,7 +29,7 @@ def _read(asked: Get) -> TransactedRead:
             check_partition_value(schema.partition_name, partition)  # before the sort key's type
         check_key(schema, key)
         if projection is not None:
-            entry.check_scalar_keys(projection.nested_attributes)
+            check_scalar_keys(projection.nested_attributes, entry.schema.names)
         return key
 
     def show(body: bytes) -> bytes | None:

@@ -39,12 +39,6 @@ NO_ACTION: Final = (
 )
 SEVERAL_ACTIONS: Final = "TransactItems can only contain one of Check, Put, Update or Delete"
 
-_VALUE_DEPTH: Final = 0
-"""The depth at which expression values count. They may nest one level deeper than can be stored.
-
-Storing such a value cancels the transaction.
-"""
-
 _Asked: TypeAlias = Put | Update | Delete | ConditionCheck
 _KINDS: Final[dict[type[_Asked], ActionKind]] = {
     Put: PUT,
@@ -107,13 +101,14 @@ class _Change:
         """What the partition is asked to do."""
         item, expressions = self.item, self.expressions
         kind = _KINDS[type(self.asked)]
-        if kind == PUT:
-            try:
+        try:
+            expressions.check_size()
+            if kind == PUT:
                 check_item_size(self.size)
-            except ValidationError as error:
-                raise RequestFault(error.message) from error
+        except ValidationError as error:
+            raise RequestFault(error.message) from error
+        if kind == PUT:
             check_item_key(entry.schema, item)
-            entry.check_indexed(item)
         else:
             try:
                 check_key(entry.schema, item)
@@ -121,7 +116,9 @@ class _Change:
                 if expressions.update is not None and error.message != KEY_MISMATCH:
                     expressions.update.check_key(entry.schema.names)  # before the key's values
                 raise
-        expressions.check_keys(entry)
+        expressions.check_keys(entry, is_transacted=True)
+        if kind == PUT:
+            entry.check_indexed(item)
         return Action(
             kind,
             encode_key(entry.table_id, entry.schema, item),
@@ -174,9 +171,9 @@ def _read_expressions(asked: _Asked) -> WriteExpressions:
     condition = asked.ConditionExpression
     names, values = asked.ExpressionAttributeNames, asked.ExpressionAttributeValues
     if condition is None and update is None:
-        read_placeholders(None, values, _VALUE_DEPTH)  # the service does not look at the names
+        read_placeholders(None, values)  # the service does not look at the names
         return NO_EXPRESSIONS
-    return read_expressions(condition, update, names, values, _VALUE_DEPTH)
+    return read_expressions(condition, update, names, values)
 
 
 def _payload_size(changes: Sequence[_Change]) -> int:

@@ -4,7 +4,6 @@ from typing import Final
 
 from datamodel.api.requests.items import UpdateItemInput
 from datamodel.items.items import normalise_item
-from datamodel.items.key_encoding import check_key
 from proto.wire.messages import (
     RETURN_ALL_NEW,
     RETURN_ALL_OLD,
@@ -32,13 +31,4 @@ def handle(request: UpdateItemInput, call: Call) -> None:
     check_parameters(request, request.UpdateExpression, request.AttributeUpdates)
     key, _ = normalise_item(request.Key)
     expressions = check_expressions(request, request.UpdateExpression)
-    send_write(
-        call,
-        request,
-        UPDATE,
-        key,
-        0,
-        expressions,
-        _RETURNS[request.ReturnValues],
-        lambda entry, key, _: check_key(entry.schema, key),
-    )
+    send_write(call, request, UPDATE, key, 0, expressions, _RETURNS[request.ReturnValues])

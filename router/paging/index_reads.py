@@ -24,10 +24,11 @@ from datamodel.items.key_encoding import (
     KEY_MISMATCH,
     KeySchema,
     check_key,
+    check_partition_value,
+    check_sort_value,
     encode_entry_key,
     encode_key,
 )
-from datamodel.items.local_indexes import LocalIndex, check_item_index_keys, keys_of_global_indexes
 from router.routing.partition_map import TableEntry
 
 Item = dict[str, dict[str, Any]]
@@ -80,10 +81,6 @@ class ReadTarget(msgspec.Struct, frozen=True):
         if self.schema.sort_name is None or self.schema.sort_type is None:
             return ()
         return ((self.schema.sort_name, self.schema.sort_type),)
-
-    def index_of(self, entry: TableEntry) -> LocalIndex | None:
-        """The local index that it is; None for the table."""
-        return None if self.part == ITEMS_PART else entry.description.local_indexes[self.part - 1]
 
 
 def read_target(entry: TableEntry, index_name: str | None) -> ReadTarget | None:
@@ -224,16 +221,8 @@ def invalid_start_key(fault: ValidationError) -> ValidationError:
     return ValidationError(f"{ESK_INVALID}: {fault.message}", newer=newer)
 
 
-def check_index_start_key(
-    target: ReadTarget, start_key: Item, is_partition_given: bool = True
-) -> None:
-    """Check that a start key has the right number of attributes, among them the target's keys, well-typed.
-
-    Args:
-        target: What is read.
-        start_key: Normal.
-        is_partition_given: Whether the request has a condition on the partition key. If not, that is for the
-            caller to say before anything is said of the start key's sort key, which is not checked then.
+def check_index_start_key(target: ReadTarget, start_key: Item) -> None:
+    """Check that a normal start key has the right number of attributes, among them the target's keys, well-typed.
 
     Raises:
         ValidationError: The start key does not fit.
@@ -242,19 +231,14 @@ def check_index_start_key(
         raise ValidationError(ESK_INVALID)
     # (For a table: observed by the authors of ExtendDB.)
     of_other_type = ESK_INVALID if target.index_name is None else KEY_MISMATCH
-    for name, kind in target.partition_keys:
-        _check_piece(name, kind, start_key, of_other_type)
-    if not is_partition_given:
-        return
-    for name, kind in target.sort_keys:
+    for name, kind in (*target.partition_keys, *target.sort_keys):
         _check_piece(name, kind, start_key, of_other_type)
     try:
-        if target.global_index is None:
-            schema = target.schema
-            check_key(schema, {name: start_key[name] for name in schema.names})
-        else:
-            # (What the service says of an empty or too long value here was not observed.)
-            check_item_index_keys(keys_of_global_indexes((target.global_index,)), start_key)
+        # Each attribute is measured by itself, as in a put: the key of every stored entry is a position.
+        for name, _ in target.partition_keys:
+            check_partition_value(name, start_key[name])
+        for name, _ in target.sort_keys:
+            check_sort_value(name, start_key[name])
     except ValidationError as error:
         raise invalid_start_key(error) from error
 

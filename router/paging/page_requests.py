@@ -15,8 +15,10 @@ from datamodel.expressions import (
     Projection,
     check_placeholders,
     parse_condition,
+    parse_key_expression,
     parse_projection,
 )
+from datamodel.expressions.statement_sizes import check_value_sizes
 from datamodel.items.attribute_values import EMPTY_VALUE, SEVERAL_TYPES
 from datamodel.items.items import normalise_item
 from router.items.legacy_parameters import LegacyCondition
@@ -67,17 +69,17 @@ def page_request(
     request: ReadRequest,
     legacy: LegacyCondition | None,
     values: Mapping[str, Any],
-    key_expression: KeyExpression | None = None,
+    key_text: str | None = None,
     *,
     reverse: bool = False,
-) -> PageRequest:
-    """Parse a request's filter and projection, and check that it uses all its placeholders.
+) -> tuple[PageRequest, KeyExpression | None]:
+    """Parse a request's filter, key condition and projection, and check that it uses all its placeholders.
 
     Args:
         request: The request.
         legacy: Its filter of the kind from before expressions.
         values: Its normal ExpressionAttributeValues.
-        key_expression: Its key condition, which uses placeholders too. Its values are checked after the filter's.
+        key_text: Its KeyConditionExpression.
         reverse: Whether it reads from the end downwards.
 
     Raises:
@@ -86,18 +88,20 @@ def page_request(
     names, key_values = request.ExpressionAttributeNames, values
     names_used: frozenset[str] = frozenset()
     values_used: frozenset[str] = frozenset()
-    if key_expression is not None:
-        names_used, values_used = key_expression.names_used, key_expression.values_used
     item_filter, filter_text = None, request.FilterExpression
     if filter_text is not None:
         item_filter = parse_condition(filter_text, names, "FilterExpression")
         item_filter.check_values(values)
-        names_used = names_used | item_filter.names_used
-        values_used = values_used | item_filter.values_used
+        item_filter.check_size("FilterExpression", filter_text, values)
+        names_used, values_used = item_filter.names_used, item_filter.values_used
     elif legacy is not None:
         item_filter, filter_text, values = legacy.condition, legacy.text, legacy.values
-    if key_expression is not None:
+    key_expression = None
+    if key_text is not None:
+        key_expression = parse_key_expression(key_text, names)
         key_expression.check_values(key_values)
+        names_used = names_used | key_expression.names_used
+        values_used = values_used | key_expression.values_used
     projection, projection_text = None, request.ProjectionExpression
     if projection_text is not None:
         projection = parse_projection(projection_text, names)
@@ -115,7 +119,15 @@ def page_request(
         names,
         values,
     )
-    return page if request.AttributesToGet is None else _keeping(page, request.AttributesToGet)
+    if request.AttributesToGet is not None:
+        page = _keeping(page, request.AttributesToGet)
+    return page, key_expression
+
+
+def check_filter_values(request: ReadRequest, page: PageRequest) -> None:
+    """Refuse a value of a FilterExpression that is larger than an item. The service finds table and index first."""
+    if request.FilterExpression is not None and page.values:
+        check_value_sizes(page.values)
 
 
 def _keeping(page: PageRequest, attributes: Iterable[str]) -> PageRequest:

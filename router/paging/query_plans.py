@@ -1,19 +1,15 @@
 """The plan of a Query: the range of keys that its condition and its start key leave."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from datamodel.api.requests.items import QueryInput
 from datamodel.errors import ValidationError
-from datamodel.expressions import (
-    IndexKeyCondition,
-    KeyCondition,
-)
+from datamodel.expressions import KeyCondition, bind_to_index, bind_to_key, check_scalar_keys
 from datamodel.items.attribute_values import AttributeValue
-from datamodel.items.global_indexes import GlobalIndex, index_collection_range
-from datamodel.items.key_encoding import KeySchema, collection_range
-from datamodel.items.local_indexes import LocalIndex
+from datamodel.items.global_indexes import index_collection_range
+from datamodel.items.key_encoding import KeySchema, SortCondition, collection_range
 from router.paging.index_reads import (
     Item,
     ReadTarget,
@@ -30,7 +26,7 @@ from router.paging.index_reads import (
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
-from router.paging.page_requests import PageRequest, fit_to_target
+from router.paging.page_requests import PageRequest, check_filter_values, fit_to_target
 from router.routing.partition_map import TableEntry
 
 _ONE_ROW = "The query can return at most one row and cannot be restarted"
@@ -52,17 +48,13 @@ class CheckedQuery(msgspec.Struct, frozen=True):
         members: The request as it came.
         page: What it asks of each partition.
         start_key: Its normal ExclusiveStartKey.
-        key_attributes: The attributes that its key condition names.
-        bind: Fits the key condition to the keys of a table or a local index.
-        bind_to_index: Fits the key condition to the keys of a global index.
+        terms: Its key condition, by attribute.
     """
 
     members: QueryInput
     page: PageRequest
     start_key: Item | None
-    key_attributes: frozenset[str]
-    bind: Callable[[KeySchema, LocalIndex | None], KeyCondition]
-    bind_to_index: Callable[[GlobalIndex], IndexKeyCondition]
+    terms: Mapping[str, SortCondition]
 
 
 def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
@@ -76,18 +68,12 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
     if target is None:
         refuse_vector_index(entry, members.IndexName, "Query", strong=page.strong)
         raise unknown_index(members.IndexName)
-    if target.global_index is not None:
-        check_global_read(target, page.strong)
-    if start_key is not None:
-        names = [name for name, _ in target.partition_keys]
-        check_index_start_key(target, start_key, request.key_attributes.issuperset(names))
+    check_filter_values(members, page)
     last_item = None
     if target.global_index is None:
-        condition = request.bind(target.schema, target.index_of(entry))
+        condition = bind_to_key(request.terms, target.schema)
         if target.index_name is None:
             last_item = _last_item(target.schema, condition, page.reverse)
-            if start_key is not None and last_item is not None:
-                _check_goes_on(target.schema, condition, last_item, start_key)
         start, end = collection_range(
             entry.table_id,
             target.schema,
@@ -99,7 +85,8 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
         partition_key = {target.schema.partition_name: condition.partition_value}
         has_sort_condition = condition.sort is not None
     else:
-        index_condition = request.bind_to_index(target.global_index)
+        check_global_read(target, page.strong)
+        index_condition = bind_to_index(request.terms, target.global_index)
         partition_values = index_condition.partition_values
         start, end = index_collection_range(
             entry.table_id,
@@ -111,7 +98,11 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
         )
         partition_key = dict(zip(target.key_names, partition_values, strict=False))
         has_sort_condition = index_condition.has_sort_condition
+    _check_keys(target, members, page)
     if start_key is not None:
+        check_index_start_key(target, start_key)
+        if last_item is not None:
+            _check_goes_on(target.schema, condition, last_item, start_key)
         position = _position(
             entry, target, start_key, partition_values, has_sort_condition, start, end
         )
@@ -119,19 +110,20 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
             end = position
         else:
             start = position + b"\x00"
-    _check_attributes(entry, target, members, page)
+    if target.global_index is not None:
+        check_global_filter(target, page.filter)
+        check_global_select(target, members.Select)
+        check_global_projection(target, names_to_get(page.projection, members.AttributesToGet))
     page, fetch = fit_to_target(target, members, page)
     return PagePlan(
         target, ((start, end),), page, fetch, last_item=last_item, partition_key=partition_key
     )
 
 
-def _check_attributes(
-    entry: TableEntry, target: ReadTarget, members: QueryInput, page: PageRequest
-) -> None:
-    """Check the attributes that filter and projection name against keys and against what an index projects."""
+def _check_keys(target: ReadTarget, members: QueryInput, page: PageRequest) -> None:
+    """Check what projection and filter do with the keys of the table and of the index that is read."""
     if page.projection is not None:
-        entry.check_scalar_keys(page.projection.nested_attributes)
+        check_scalar_keys(page.projection.nested_attributes, target.start_names)
     if page.filter is not None:
         for name in target.key_names:
             if name in page.filter.top_level_attributes:
@@ -140,12 +132,7 @@ def _check_attributes(
                     f"{what} can only contain non-primary key attributes: "
                     f"Primary key attribute: {name}"
                 )
-    if target.global_index is not None:
-        check_global_filter(target, page.filter)
-        check_global_select(target, members.Select)
-        check_global_projection(target, names_to_get(page.projection, members.AttributesToGet))
-    if page.filter is not None:
-        entry.check_scalar_keys(page.filter.nested_attributes)
+        check_scalar_keys(page.filter.nested_attributes, target.start_names)
 
 
 def _last_item(

@@ -4,6 +4,7 @@ import msgspec
 
 from datamodel.api.requests.items import ScanInput
 from datamodel.errors import ValidationError
+from datamodel.expressions import check_scalar_keys
 from datamodel.items.attribute_values import type_of
 from datamodel.items.key_encoding import KeySchema, check_key, segment_range, table_range
 from router.paging.index_reads import (
@@ -23,7 +24,7 @@ from router.paging.index_reads import (
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
-from router.paging.page_requests import PageRequest, fit_to_target
+from router.paging.page_requests import PageRequest, check_filter_values, fit_to_target
 from router.routing.partition_map import TableEntry
 
 
@@ -52,8 +53,12 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
     if target is None:
         refuse_vector_index(entry, members.IndexName, "Scan")
         raise unknown_index(members.IndexName)
+    check_filter_values(members, page)
     check_global_read(target, page.strong)
     check_global_select(target, members.Select)
+    for expression in (page.projection, page.filter):
+        if expression is not None:
+            check_scalar_keys(expression.nested_attributes, target.start_names)
     number = target.number
     if members.Segment is None or members.TotalSegments is None:
         start, end = table_range(entry.table_id, number)
@@ -69,10 +74,6 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
                 f"Segment: {members.Segment}"
             )
         start = position + b"\x00"
-    if page.projection is not None:
-        entry.check_scalar_keys(page.projection.nested_attributes)
-    if page.filter is not None:
-        entry.check_scalar_keys(page.filter.nested_attributes)
     check_global_projection(target, names_to_get(page.projection, members.AttributesToGet))
     part = target.part if entry.local_indexes and not number else -1
     page, fetch = fit_to_target(target, members, page)

@@ -110,7 +110,7 @@ class TableEntry:
         vector_indexes: The vector indexes among them.
         index_partitions: The partitions of each such index, by number. An index is absent until all are known.
         item_keys: Key attributes of all indexes, in the order in which the service checks an item to be put.
-        index_keys: The names in `item_keys`.
+        index_keys: The key attributes of all indexes, vector indexes too, in the order of the indexes' names.
         why_full: Why it may get no more bytes; empty if it may.
     """
 
@@ -173,7 +173,9 @@ class TableEntry:
             *sorted(keys_of_global_indexes(self.global_indexes.values()), key=lambda key: key.name),
             *sorted(self.local_indexes, key=lambda index: index.name),
         ]
-        self.index_keys = frozenset(key.sort_name for key in self.item_keys)
+        keys = {index.name: index.key_names for index in self.global_indexes.values()}
+        keys |= {index.name: (index.sort_name,) for index in self.local_indexes}
+        self.index_keys = tuple(dict.fromkeys(key for name in sorted(keys) for key in keys[name]))
         self.partitions = Partitions(partitions)
         self.group_of = self.partitions.group_of
 
@@ -226,12 +228,12 @@ class TableEntry:
             check_vectors(self.vector_indexes, item)
 
     def check_scalar_keys(self, nested_attributes: Collection[str]) -> None:
-        """Check that an expression looks into no key attribute of the table or of an index.
+        """Check that a PartiQL statement looks into no key attribute of the table or of an index.
 
         Raises:
             ValidationError: It does.
         """
-        check_scalar_keys(nested_attributes, self.schema.names)
+        check_scalar_keys(reversed(self.schema.names), nested_attributes)
         check_scalar_keys(nested_attributes, self.index_keys, "IndexKey")
 
 

@@ -50,11 +50,12 @@ from proto.wire.messages import (
 from router.access.authorisation import PermissionDenied
 from router.admission.capacity import IndexUnits, write_units
 from router.call import Call
-from router.items.write_path import WriteExpressions, send_action
+from router.items.write_path import check_assigned, send_action
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest
 from runtime.history.tallies import Involved
 
+_SUM_TYPE: Final = "{HD, N, FLOAT, DOUBLE, INT, DECIMAL}"
 _RETURNS: Final[dict[str, ReturnKind]] = {
     "": RETURN_NONE,
     "all old": RETURN_ALL_OLD,
@@ -328,7 +329,7 @@ def _change(entry: TableEntry, statement: Update, return_on_failure: bool) -> Ac
     update = writer.update(statement.actions)
     condition = writer.condition(exists if rest is None else And((exists, rest)))
     values = encode_item(writer.values) if writer.values else None
-    _check_keys(entry, writer, condition, update, values)
+    _check_keys(entry, writer, condition, update)
     return Action(
         UPDATE,
         encode_key(entry.table_id, schema, key),
@@ -351,7 +352,7 @@ def _removal(entry: TableEntry, statement: Delete, return_on_failure: bool) -> A
     # Deleting what is not there succeeds, whatever else the condition says.
     condition = None if rest is None else writer.condition(Or((_lacks_item(schema), rest)))
     values = encode_item(writer.values) if writer.values else None
-    _check_keys(entry, writer, condition, None, values)
+    _check_keys(entry, writer, condition, None)
     return Action(
         DELETE,
         encode_key(entry.table_id, schema, key),
@@ -377,7 +378,7 @@ def _check(entry: TableEntry, statement: Exists) -> Action:
     writer = ExpressionWriter()
     condition = None if rest is None else writer.condition(rest)
     values = encode_item(writer.values) if writer.values else None
-    _check_keys(entry, writer, condition, None, values)
+    _check_keys(entry, writer, condition, None)
     return Action(
         CHECK,
         encode_key(entry.table_id, schema, key),
@@ -395,19 +396,19 @@ def _check_keys(
     writer: ExpressionWriter,
     condition: str | None,
     update: str | None,
-    values: bytes | None,
 ) -> None:
     """Check what the expressions do to key attributes of the table and its indexes. The sort key is named first."""
-    parsed = None if update is None else read_update(update, writer.names)
-    if parsed is not None:
+    if update is not None:
+        parsed = read_update(update, writer.names)
         for name in reversed(entry.schema.names):
             parsed.check_key((name,))
-    WriteExpressions(
-        None if condition is None else read_condition(condition, writer.names),
-        parsed,
-        writer.names,
-        values,
-    ).check_keys(entry)
+        check_assigned(parsed, writer.values, entry, _SUM_TYPE)
+        entry.check_scalar_keys(
+            [str(path.elements[0]) for path in parsed.touched if path.elements[1:]]
+        )
+        entry.check_scalar_keys(parsed.nested_attributes + parsed.nested_operands)
+    if condition is not None:
+        entry.check_scalar_keys(read_condition(condition, writer.names).nested_attributes)
 
 
 def _lacks_item(schema: KeySchema) -> Function:

@@ -8,7 +8,12 @@ from typing import Any, Final
 from datamodel.api.operations import BY_NAME, Access, Service
 from datamodel.api.shapes import decode_request
 from datamodel.errors import DynamoDBError
-from datamodel.expressions import parse_key_expression, read_placeholders
+from datamodel.expressions import (
+    bind_to_index,
+    bind_to_key,
+    parse_key_expression,
+    read_placeholders,
+)
 from datamodel.items.items import Item, normalise_item
 from datamodel.partiql import (
     Insert,
@@ -19,7 +24,7 @@ from datamodel.partiql import (
     split_key,
 )
 from router.context import Services
-from router.items.legacy_parameters import LegacyKeyConditions
+from router.items.legacy_parameters import key_conditions
 from router.paging.index_reads import read_target
 from router.routing.partition_map import TableEntry
 from runtime.streams.stream_ids import decode_iterator
@@ -132,21 +137,16 @@ def _queried_partition(request: Any, entry: TableEntry) -> list[Item]:
     read = read_target(entry, request.IndexName)
     if read is None:
         return []
-    index, local_index = read.global_index, read.index_of(entry)
     if request.KeyConditionExpression is None:
-        legacy = LegacyKeyConditions(request.KeyConditions, request.IndexName is not None)
-        if index is not None:
-            found = legacy.bind_to_index(index).partition_values
-        else:
-            found = (legacy.bind(read.schema, local_index).partition_value,)
+        terms = key_conditions(request.KeyConditions)
     else:
         names = request.ExpressionAttributeNames
         values = read_placeholders(names, request.ExpressionAttributeValues)
-        expression = parse_key_expression(request.KeyConditionExpression, names)
-        if index is not None:
-            found = expression.bind_to_index(values, index).partition_values
-        else:
-            found = (expression.bind(values, read.schema, local_index).partition_value,)
+        terms = parse_key_expression(request.KeyConditionExpression, names).terms(values)
+    if read.global_index is not None:
+        found = bind_to_index(terms, read.global_index).partition_values
+    else:
+        found = (bind_to_key(terms, read.schema).partition_value,)
     return [{name: value for (name, _), value in zip(read.partition_keys, found, strict=True)}]
 
 

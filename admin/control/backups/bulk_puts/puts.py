@@ -15,6 +15,7 @@ from datamodel.expressions import (
     read_placeholders,
 )
 from datamodel.expressions.placeholders import check_scalar_keys
+from datamodel.expressions.statement_sizes import check_value_sizes
 from datamodel.files.records import Entry, Fault, Record, cut
 from datamodel.items.global_indexes import entry_of
 from datamodel.items.items import Item, check_item_size, encode_item, item_size
@@ -115,10 +116,12 @@ class Checker:
         values = read_placeholders(names, raw_values)
         condition = parse_condition(text, names)
         condition.check_values(values)
+        condition.check_size("ConditionExpression", text, values)
+        check_value_sizes(values)
         check_placeholders(names, raw_values, condition.names_used, condition.values_used)
         check_scalar_keys(condition.nested_attributes, schema.names)
         index_keys = [each.sort_name for each in self._index_keys]
-        check_scalar_keys(condition.nested_attributes, index_keys, "IndexKey")
+        check_scalar_keys(index_keys, condition.nested_attributes)
         encoded = encode_item(values) if values else None
         return Action(
             PUT,

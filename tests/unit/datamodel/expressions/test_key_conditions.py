@@ -3,7 +3,7 @@
 import pytest
 
 from datamodel.errors import ValidationError
-from datamodel.expressions import parse_key_condition, parse_key_expression
+from datamodel.expressions import bind_to_key, parse_key_condition, parse_key_expression
 from datamodel.items.key_encoding import KeySchema, SortCondition
 
 TABLE = KeySchema("p", "S", "c", "N")
@@ -63,7 +63,7 @@ def test_prefixes():
 
 
 def test_usage():
-    condition = parse_key_condition("#p = :p AND #c = :1", N, V, TABLE)
+    condition = parse_key_expression("#p = :p AND #c = :1", N)
     assert condition.names_used == {"#p", "#c"}
     assert condition.values_used == {":p", ":1"}
 
@@ -203,5 +203,5 @@ def test_the_form_is_checked_after_the_values_and_before_the_table():
     expression.check_values(V)
     expression.check_shape()
     with pytest.raises(ValidationError, match="missed key schema element: p"):
-        expression.bind(V, TABLE)
+        bind_to_key(expression.terms(V), TABLE)
     assert parse_key_expression("q = :p", None) is expression

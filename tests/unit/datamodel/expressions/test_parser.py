@@ -196,8 +196,9 @@ def test_syntax_of_projections(expression, token, near):
 
 @pytest.mark.parametrize("kind", ["condition", "update", "projection"])
 def test_empty_and_too_long(kind):
-    for blank in ["", " ", "\t\r\n"]:
-        assert error_of(kind, blank) == "The expression can not be empty;"
+    assert error_of(kind, "") == "The expression can not be empty;"
+    for blank in [" ", "\t\r\n"]:
+        assert error_of(kind, blank) == f'Syntax error; token: "<EOF>", near: "{blank}"'
     for long, size in [("(" * 4097, 4097), ("é" * 2049, 4098), (" " * 5000, 5000)]:
         told = f" expression size: {size}" if kind == "condition" else ""
         assert error_of(kind, long) == (

@@ -14,18 +14,18 @@ VALUE = {"S": "x" * 10}
 @pytest.mark.parametrize(
     ("text", "size"),
     [
-        ("SET abc = :v", 3 + 19 + 3 + 10),
-        ("SET abc = :v, d = :v", 3 + 19 + 3 + 10 + 19 + 1 + 10),
-        ("SET a.bc[12] = :v", 3 + 19 + 1 + (4 + 2) + (4 + 2) + 10),
-        ("SET a = b.cd", 3 + 19 + 1 + 1 + (14 + 1) + (14 + 2)),
-        ("SET a = b + :n", 3 + 19 + 1 + 34 + (1 + 15) + 2),
-        ("SET a = b - :n", 3 + 19 + 1 + 37 + (1 + 15) + 2),
-        ("SET a = if_not_exists(b, :v)", 3 + 19 + 1 + 39 + (1 + 15) + 10),
-        ("SET a = list_append(b, :l)", 3 + 19 + 1 + 37 + (1 + 15) + 3),
-        ("ADD a :n", 3 + 19 + 1 + 2),
-        ("ADD a :s", 3 + 19 + 1 + 3),
-        ("REMOVE a, b.c", 3 + (1 + 1) + (1 + 1 + 5)),
-        ("DELETE a :s", 3 + 1 + 1),
+        ("SET abc = :v", 3 + 10),
+        ("SET abc = :v, d = :v", 3 + 10 + 1 + 10),
+        ("SET a.bc[12].a = :v", 1 + 2 + 10),
+        ("SET a = b.cd", 1),
+        ("SET a = b + :n", 1 + 2),
+        ("SET a = :n - :n", 1 + 2 + 2),
+        ("SET a = if_not_exists(b, :v)", 1 + 10),
+        ("SET a = list_append(b, :l)", 1 + 3),
+        ("ADD a :n", 1 + 2),
+        ("ADD a :s", 1 + 3),
+        ("REMOVE a, b.c", 0),
+        ("DELETE a :s", 0),
     ],
 )
 def test_what_counts(text, size, monkeypatch):
@@ -39,6 +39,6 @@ def test_what_counts(text, size, monkeypatch):
         update.check_statement_size(values)
 
 
-def test_older_parameters_have_no_size_of_their_own():
-    update = read_update(update_text([("PUT", "a", ":v")]), None)
-    assert update.statement_size_max(ITEM_SIZE_BYTES_MAX) == 0
+def test_older_parameters_count_in_the_same_way():
+    update = read_update(update_text([("PUT", "a", ":v"), ("DELETE", "b", ":w")]), None)
+    assert update.statement_size_max(ITEM_SIZE_BYTES_MAX) == 1 + ITEM_SIZE_BYTES_MAX

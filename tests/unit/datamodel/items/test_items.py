@@ -184,3 +184,14 @@ def test_any_item_is_stored_and_read_as_it_was(item):
     record = pack_record(body, size, 5, 6)
     check_record(record, "test")
     assert (open_record(record), record_size(record)) == (body, size)
+
+
+@pytest.mark.parametrize("empty", [{"M": {}}, {"L": []}])
+def test_an_operand_may_have_one_more_level_only_if_that_is_no_list_or_map(empty):
+    def nested(value, levels):
+        return {"L": [nested(value, levels - 1)]} if levels else value
+
+    for value in (nested({"S": "x"}, 32), nested(empty, 31)):
+        assert normalise_values({":v": value})[0] == {":v": value}
+    with pytest.raises(ValidationError, match="Nesting Levels"):
+        normalise_values({":v": nested(empty, 32)})

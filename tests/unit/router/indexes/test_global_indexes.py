@@ -56,17 +56,19 @@ def test_old_key_conditions(things):
     def error(index, **members):
         return things.error("Query", IndexName=index, KeyConditions=members)[2]
 
-    assert error("keys", **conditions) == "Query key condition not supported"
+    assert error("keys", **conditions).startswith("The number of query conditions (2) exceeds")
     assert error("some", g=conditions["g"]) == "Query condition missed key schema element: h"
     one = {"ComparisonOperator": "EQ", "AttributeValueList": [n(1)]}
     assert error("some", h=one, zz=one) == "Query condition missed key schema element: g"
     less = {**one, "ComparisonOperator": "LT"}
     assert error("some", h=less) == "Query key condition not supported"
     assert error("all", g=conditions["g"], n={**one, "ComparisonOperator": "NE"}) == (
-        "Attempted conditional constraint is not an indexable operation"
+        INVALID + "Attempted conditional constraint is not an indexable operation"
     )
     assert error("all", g=one) == INVALID + "Condition parameter type does not match schema type"
-    assert error("all", **conditions, zz=one) == "Conditions can be of length 1 or 2 only"
+    assert error("all", **conditions, zz=one).startswith(
+        "The number of query conditions (3) exceeds"
+    )
 
 
 def test_legacy_conditions_on_a_key_of_several_attributes(things):
@@ -165,10 +167,11 @@ def test_filters(things):
 
 
 def test_a_key_is_no_place_to_look_into(things):
-    for name in ("g", "h", "a"):
-        assert things.error("Scan", ProjectionExpression=f"{name}.x")[2] == (
+    for index, name in (("all", "g"), ("some", "h"), ("multi", "a")):
+        things.ok("Scan", ProjectionExpression=f"{name}.x")
+        assert things.error("Scan", IndexName=index, ProjectionExpression=f"{name}.x")[2] == (
             "Key attributes must be scalars; list random access '[]' and map lookup '.' are not "
-            f"allowed: IndexKey: {name}"
+            f"allowed: Key: {name}"
         )
 
 

@@ -263,13 +263,13 @@ def test_refused_reads(things):
     assert query(things, "all", FilterExpression="sk = :n", values={":n": {"S": "1"}})["Count"] == 0
     nested = (
         "Key attributes must be scalars; list random access '[]' and map lookup '.' are not allowed: "
-        "IndexKey: s"
+        "Key: s"
     )
-    assert query_error(things, "all", ProjectionExpression="s.a") == nested
-    assert query_error(things, "all", FilterExpression="attribute_exists(s[0])") == nested
-    assert things.error("Scan", ProjectionExpression="s.a")[2] == nested
+    assert query_error(things, "keys", ProjectionExpression="s.a") == nested
+    assert query(things, "all", FilterExpression="attribute_exists(s[0])")["Count"] == 0
+    assert things.error("Scan", IndexName="keys", ProjectionExpression="s.a")[2] == nested
     key = {"pk": {"S": "a"}, "sk": {"S": "1"}}
-    assert things.error("GetItem", Key=key, ProjectionExpression="s.a")[2] == nested
+    assert things.ok("GetItem", Key=key, ProjectionExpression="s.a") == {}
 
 
 # --- writes ------------------------------------------------------------------------------------------------
@@ -384,7 +384,7 @@ def test_a_full_item_collection(count):
             "SET s.a = :v",
             {":v": {"S": "1"}},
             "Key attributes must be scalars; list random access '[]' and map lookup '.' are not allowed: "
-            "IndexKey: s",
+            "Key: s",
         ),
     ],
 )
