@@ -185,6 +185,16 @@ def test_a_key_that_is_listed_twice_overlaps(condition):
         plan_keys(where(condition), SCHEMA).check_reads(300)
 
 
+@pytest.mark.parametrize(("keys", "sorts", "is_found"), [(51, 5, True), (64, 4, False)])
+def test_a_reason_to_scan_is_looked_for_in_256_disjuncts(keys, sorts, is_found):
+    listed = f"pk IN {[str(n) for n in range(keys)]} AND sk IN {list(range(sorts))}"
+    plan = plan_keys(where(f"{listed} OR pk = 'a' AND sk <> 1"), SCHEMA)
+    assert plan.is_scan == is_found
+    if not is_found:
+        with pytest.raises(ValidationError, match="Too many decomposed read operations"):
+            plan.check_reads(300)
+
+
 def test_too_many_reads():
     many = ",".join(f"'{n}'" for n in range(50))
     assert len(plan_keys(where(f"pk IN ({many})"), SCHEMA).ranges(300)) == 50
