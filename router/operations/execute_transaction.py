@@ -314,7 +314,8 @@ def _fitting(
 
 def _key_of(statement: Select, entry: TableEntry) -> Item:
     key = whole_key(statement.where, entry.schema)
-    if key is None:  # the table is another one by now
+    # There is no key if the table is another one by now. An empty value counts as one of another type.
+    if key is None or any("" in value.values() for value in key.values()):
         raise ValidationError(KEY_MISMATCH)
     check_key(entry.schema, key)
     return key

@@ -64,9 +64,14 @@ def facts(value, path):
         yield f"{path} = {json.dumps(value, default=lambda time: time.timestamp())}"
 
 
+def compact(line):
+    """Releases up to 1.0.0rc2 answered a resource policy with the blanks that it was given."""
+    return line.replace(" ", "") if line.startswith("get_resource_policy") else line
+
+
 def answers(cluster):
     return [
-        line
+        compact(line)
         for service, method, members in QUESTIONS
         for line in facts(getattr(cluster.api(service), method)(**members), f"{method}({members})")
     ]
@@ -100,7 +105,7 @@ def check_items_and_functions(cluster):
 def test_all_is_there_and_comes_back_from_backups(tmp_path, commit):
     with opened("services", commit, data := tmp_path / "data") as expected, outside() as world:
         with serving(data, *flags_for(data, world)) as cluster:
-            assert not set(expected["answers"]) - set(answers(cluster))
+            assert not set(map(compact, expected["answers"])) - set(answers(cluster))
             check_items_and_functions(cluster)
             client, functions = cluster.api("dynamodb"), cluster.api("lambda")
             functions.update_function_code(FunctionName="listens", ImageUri=world.url)

@@ -121,9 +121,8 @@ def test_an_index_is_added_backfills_and_is_cancelled():
         )
         drop = [{"Delete": {"IndexName": "gsi"}}]
         answer = await updated(router, GlobalSecondaryIndexUpdates=drop)
-        assert answer["GlobalSecondaryIndexes"] == [
-            SHOWN | {"IndexStatus": "DELETING", "WarmThroughput": WARM}
-        ]
+        kept = {name: SHOWN[name] for name in SHOWN.keys() - {"KeySchema", "Projection"}}
+        assert answer["GlobalSecondaryIndexes"] == [kept | {"IndexStatus": "DELETING"}]
         assert "GlobalSecondaryIndexes" not in await described(router)
         assert (row(router).next_index_number, row(router).rules_version) == (2, 3)
 
