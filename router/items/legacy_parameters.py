@@ -29,7 +29,11 @@ from datamodel.items.attribute_values import (
     type_of,
 )
 from datamodel.items.key_encoding import SortCondition, SortOperator
-from datamodel.limits import EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX, LEGACY_COMPARISONS_MAX
+from datamodel.limits import (
+    EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX,
+    ITEM_SIZE_BYTES_MAX,
+    LEGACY_COMPARISONS_MAX,
+)
 
 _INVALID: Final = "One or more parameter values were invalid: "
 
@@ -321,7 +325,6 @@ def attribute_updates(updates: Mapping[str, AttributeValueUpdate] | None) -> Leg
     size = 0
     _check_names(updates)
     for name, member in updates.items():
-        size += len(name)
         action = member.Action or "PUT"
         if member.Value is None:
             if action != "DELETE":
@@ -342,8 +345,12 @@ def attribute_updates(updates: Mapping[str, AttributeValueUpdate] | None) -> Leg
         placeholder = f":u{len(values)}"
         values[placeholder] = value
         actions.append((action, name, placeholder))
-    if size > EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX:
-        # Removals count for no other limit. More than an expression can bring never becomes work for a leader.
+    if (
+        sum(map(len, updates)) > ITEM_SIZE_BYTES_MAX
+        or size > EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX
+    ):
+        # Removals count for no other limit. More names than an item can have, or more values than an expression,
+        # never become work for a leader.
         raise ValidationError(TOO_LARGE)
     text = update_text(actions)
     return LegacyChange(read_update(text, None), text, values)

@@ -233,8 +233,9 @@ class TableEntry:
         Raises:
             ValidationError: It does.
         """
-        check_scalar_keys(reversed(self.schema.names), nested_attributes)
-        check_scalar_keys(nested_attributes, self.index_keys, "IndexKey")
+        if nested_attributes:
+            check_scalar_keys(reversed(self.schema.names), nested_attributes)
+            check_scalar_keys(nested_attributes, self.index_keys, "IndexKey")
 
 
 class PartitionMap:

@@ -132,11 +132,13 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
         raise ValidationError(_BATCH_KEY)
     names = target.schema.names
     check_as_queries(keys.keyed_reads, names[::-1] if target.global_index is None else names)
-    entry.check_scalar_keys(statement.nested_attributes)
     order, reverse = _order_of(statement, target.schema, options)
     if has_common_partitions(statement.where, keys.keyed_reads, target.schema):
         _check_filter(keys, target)
     request, fetch = _page_request(statement.columns, keys, target, options, reverse)
+    paths = [column.path.elements for column in statement.columns or ()]
+    entry.check_scalar_keys([str(path[0]) for path in paths if len(path) > 1])
+    entry.check_scalar_keys(statement.nested_attributes)
     if keys.is_scan:
         ranges = [table_range(entry.table_id, target.number)]
     else:

@@ -244,6 +244,15 @@ def test_refused_writes(client):
     assert client.scan(TableName="items")["Count"] == 0
 
 
+def test_a_write_may_look_into_a_filter_but_not_into_the_hash_attribute(client):
+    client.create_table(**table(SHOP))
+    put = {"TableName": "items", "Item": item("a")}
+    client.put_item(**put, ConditionExpression="attribute_not_exists(kind.x)")
+    assert refusal(
+        client.put_item, **put, ConditionExpression="attribute_not_exists(shop.x)"
+    ).endswith("are not allowed: Key: shop")
+
+
 def test_refused_reads(client):
     client.create_table(**table(SHOP))
     good = search([1, 0], HERE)

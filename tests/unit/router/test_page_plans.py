@@ -104,8 +104,10 @@ def test_a_query_goes_on_behind_its_start_key(condition, start, forward, left):
         ("pk = :1 AND sk = :2", key(1, 2), "exclusive start key"),
     ],
 )
-def test_a_query_refuses_a_start_key_before_it_looks_at_its_filter(condition, start, reason):
+def test_a_query_refuses_a_start_key_after_it_has_looked_at_its_filter(condition, start, reason):
     with pytest.raises(ValidationError, match=reason):
+        plan_query(condition, start, FilterExpression="attribute_exists(v)")
+    with pytest.raises(ValidationError, match="only contain non-primary key attributes"):
         plan_query(condition, start, FilterExpression="attribute_exists(pk)")
 
 

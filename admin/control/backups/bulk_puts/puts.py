@@ -121,6 +121,7 @@ class Checker:
         check_placeholders(names, raw_values, condition.names_used, condition.values_used)
         check_scalar_keys(condition.nested_attributes, schema.names)
         index_keys = [each.sort_name for each in self._index_keys]
+        index_keys += [name for index in self._vector_indexes for name in index.key_names]
         check_scalar_keys(index_keys, condition.nested_attributes)
         encoded = encode_item(values) if values else None
         return Action(

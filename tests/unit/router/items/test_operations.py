@@ -415,6 +415,15 @@ def test_attribute_updates_larger_than_any_item_go_nowhere(plain):
     assert len(plain.storage.requests) == before
 
 
+def test_attribute_updates_may_take_as_many_bytes_out_of_a_set_as_an_expression(plain):
+    def deleting(size):
+        return {"tags": {"Action": "DELETE", "Value": {"SS": ["x" * size]}}}
+
+    plain.ok("UpdateItem", Key=thing("a"), AttributeUpdates=deleting(2 << 20))
+    error = plain.error("UpdateItem", Key=thing("a"), AttributeUpdates=deleting((2 << 20) + 1))
+    assert error[2].endswith("Item size to update has exceeded the maximum allowed size")
+
+
 # --- garbage -----------------------------------------------------------------------------------------------
 
 
