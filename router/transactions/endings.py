@@ -41,16 +41,19 @@ def check_payload(size_bytes: int) -> None:
         raise ValidationError(f"{TOO_MUCH} Payload Size: {size_bytes}")
 
 
-def cancelled(reasons: Sequence[Reason], *, names_all: bool = False) -> DynamoDBError:
+def cancelled(
+    reasons: Sequence[Reason], *, names_all: bool = False, has_run: bool = False
+) -> DynamoDBError:
     """The error for a transaction of which some actions could not be done.
 
-    Among several invalid actions only the first is named, unless it `names_all`.
+    Among several invalid actions only the first is named, unless it `names_all`. If the transaction `has_run`
+    on its items, an empty key comes before their faults, wherever it stands.
     """
     told: list[CancellationReason] = []
     has_invalid = False
     for reason in reasons:
         if reason.code == _INVALID:
-            if not has_invalid and reason.message.startswith(_NOT_VALID):
+            if (has_run or not has_invalid) and reason.message.startswith(_NOT_VALID):
                 return ValidationError(reason.message)
             if has_invalid:
                 told.append(_NONE)

@@ -241,7 +241,8 @@ class TransactedWrites:
                     [
                         _DUPLICATE if write.is_insert and reason.code == _FAILED else reason
                         for write, reason in zip(self._writes, ending.reasons, strict=True)
-                    ]
+                    ],
+                    has_run=not ending.is_unfit,
                 )
 
     def _tell_done(self, ending: Committed) -> None:
