@@ -69,7 +69,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
         refuse_vector_index(entry, members.IndexName, "Query", strong=page.strong)
         raise unknown_index(members.IndexName)
     check_filter_values(members, page)
-    last_item = None
+    condition = last_item = None
     if target.global_index is None:
         condition = bind_to_key(request.terms, target.schema)
         if target.index_name is None:
@@ -101,7 +101,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
     _check_keys(target, members, page)
     if start_key is not None:
         check_index_start_key(target, start_key)
-        if last_item is not None:
+        if condition is not None and last_item is not None:
             _check_goes_on(target.schema, condition, last_item, start_key)
         position = _position(
             entry, target, start_key, partition_values, has_sort_condition, start, end
