@@ -245,7 +245,7 @@ def test_a_read_keeps_its_order_when_the_cluster_version_rises(hashed):
     first = run(hashed, LISTED, Limit=1)
     assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "c"}}], listed)
     assert rest_of(hashed, ordered) == "bc", "another router may know the version sooner"
-    hashed.catalog.change([SettingRow(SETTING, {"value": int(Version.HIDDEN_KEYS)}, 1)])
+    hashed.catalog.change([SettingRow(SETTING, {"value": int(Version.RC3_FINAL)}, 1)])
     first = run(hashed, LISTED, Limit=1)
     assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "a"}}], ordered)
     assert (rest_of(hashed, listed), rest_of(hashed, ordered)) == ("ab", "bc")

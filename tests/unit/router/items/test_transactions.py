@@ -313,7 +313,7 @@ def test_what_partitions_are_told_of_a_token(harness):
     [
         (Version.RC2, ["c62c61a110930ca0aed3f2b09a68eb30", "4ff4a768d1784c5458caa961aaaa0ad0"]),
         (
-            Version.HIDDEN_KEYS,
+            Version.RC3_FINAL,
             ["ff2602e4d0485954800fe7e2d43e4dab", "96f9da116526ae03bc100d3872dfb263"],
         ),
     ],
