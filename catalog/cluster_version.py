@@ -25,10 +25,9 @@ class Version(IntEnum):
     RC3 = 2
     """Earlier builds of 1.0.0rc3."""
     HIDDEN_KEYS = 3
-    """1.0.0rc3: a disk that encrypts also hides the keys of its engine (`storagenode.engines.hidden`).
-
-    A transaction's token is stored with a digest of its meaning (`router.transactions.identities`).
-    """
+    """Later builds of it: a disk that encrypts also hides the keys of its engine (`storagenode.engines.hidden`)."""
+    RC3_FINAL = 4
+    """1.0.0rc3: a transaction's token has a digest of its meaning, and a SELECT reads listed keys in key order."""
 
 
 NEWEST: Final = max(Version)

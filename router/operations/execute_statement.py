@@ -37,7 +37,7 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
     call.statements = ((statement, request),)
     check_write(statement)
     # A router of 1.0.0rc2 could not go on with a read in the order of the keys.
-    keeps_listed_order = not call.services.catalog.view.is_at_least(Version.HIDDEN_KEYS)
+    keeps_listed_order = not call.services.catalog.view.is_at_least(Version.RC3_FINAL)
 
     def ended(_: StatementCall, outcome: Outcome | DynamoDBError) -> None:
         if isinstance(outcome, DynamoDBError):

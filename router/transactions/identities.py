@@ -60,7 +60,7 @@ class RequestIdentity:
                 services.client.call_later(0.0, lambda: call.guard(self.digest)(then))
                 return
         views = (cluster.catalog.view for cluster in services.clients)
-        self._is_spelled = not all(view.is_at_least(Version.HIDDEN_KEYS) for view in views)
+        self._is_spelled = not all(view.is_at_least(Version.RC3_FINAL) for view in views)
         named = f"{services.account_id} {self._token}".encode("utf-8", "surrogatepass")
         self._use(blake2b(named, digest_size=ID_SIZE).digest())
         then()
