@@ -16,6 +16,7 @@ from typing import Any, Final
 from cli.templates.errors import SeedError
 from cli.templates.files import Files
 from cli.templates.inputs import joined
+from runtime.system import list_matching
 
 _LINE: Final = re.compile(
     r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|:[ \t])[ \t]*(?:(["'`])((?s:.*?))\2|([^#\n]*))""",
@@ -88,7 +89,7 @@ class Dotenv:
             if not os.path.isdir(path):
                 candidates = [path]
             # A service without such files may be read without its stage.
-            elif any(path.glob(".env.*")) and (own := stage()):
+            elif list_matching(path, ".env.*") and (own := stage()):
                 candidates = [path / f".env.{own}", path / ".env"]
             else:
                 candidates = [path / ".env"]
