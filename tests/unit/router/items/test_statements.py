@@ -509,7 +509,7 @@ def test_hostile_statements_are_refused_quickly(hashed):
         "SELECT * FROM Things WHERE " + "(" * 4000 + "a = 1" + ")" * 4000,
         "SELECT * FROM Things WHERE " + "NOT " * 2000 + "a = 1",
         "SELECT * FROM Things WHERE a = " + "[" * 4000,
-        "SELECT * FROM Things WHERE a = " + "-" * 1 + "+-" * 3900 + "1",
+        "SELECT * FROM Things WHERE a = " + "+-" * 3900 + "b",
         "SELECT * FROM Things WHERE " + " AND ".join(["a = 1"] * 800),
         "SELECT * FROM Things WHERE " + " OR ".join(["pk = 'a'"] * 600),
         "SELECT * FROM Things WHERE pk = 'a' AND " + " AND ".join(["(sk=1 OR sk=2)"] * 400),
@@ -526,6 +526,14 @@ def test_hostile_statements_are_refused_quickly(hashed):
         "-- " * 2700,
     ):
         assert error(hashed, statement[:8192])[0] == "ValidationException", statement[:40]
+
+
+def test_any_number_of_signs_is_part_of_a_number(hashed):
+    signs = "+-" * 3901
+    insert = f"INSERT INTO Things VALUE {{'pk': 'signed', 'n': {signs}1}}"
+    assert hashed.request("ExecuteStatement", {"Statement": insert})[0] == 200
+    select = {"Statement": "SELECT n FROM Things WHERE pk = 'signed'"}
+    assert hashed.request("ExecuteStatement", select)[1]["Items"] == [{"n": {"N": "-1"}}]
 
 
 # --- local indexes -----------------------------------------------------------------------------------------
