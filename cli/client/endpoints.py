@@ -1,6 +1,7 @@
 """Signed calls to one endpoint of DynamoDB's API, retried while it is busy or down. Threads can share one."""
 
 import copy
+import math
 import random
 import re
 import ssl
@@ -18,7 +19,7 @@ from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import QUIET_WAIT_S
 from cli.client.passing_errors import RETRIED, Cause, cause_of, is_failure, status_passes
 from cli.client.pipelining import Answer
-from cli.client.transport import HttpTransport, Transport, tls_context
+from cli.client.transport import HttpTransport, NotSent, Transport, tls_context
 from cli.connecting.aws_hosts import aws_region_of, proxy_for, streams_url_of
 from cli.connecting.credentials import Credentials
 from datamodel.signatures.signing import AccessKey, signer_of_posts
@@ -57,6 +58,10 @@ class Refused(CommandFailed):
         self.reason = reason
         self.body = body
         self.cause = cause_of(operation, code, reason, status)
+
+
+class RetryTimeout(CommandFailed):
+    """What a request has waited for has not come in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +110,9 @@ class Pauses:
         self._paused_s = max(self._paused_s, self._timing.monotonic_s() - self._began_at)
 
     def wait(self, reason: str) -> None:
-        """Pause. Raises `CommandFailed` with the reason when the retry timeout is over, or `Stopped`."""
+        """Pause. Raises `RetryTimeout` with the reason, or `Stopped`."""
         if self._paused_s >= self._retry_timeout_s:
-            raise CommandFailed(reason)
+            raise RetryTimeout(reason)
         if self._on_wait is not None:
             self._on_wait(reason, self._paused_s)
         pause_s = self._next_s * self._timing.uniform(0.5, 1.0)
@@ -209,6 +214,7 @@ class Endpoint:
         self._host = self._host_at(url)
         self._api = _TABLES
         self._retry_timeout_s: float | None = None
+        self._outlasts_outages = False
         self._on_wait = on_wait
 
     def streams(self) -> "Endpoint":
@@ -230,12 +236,18 @@ class Endpoint:
     ) -> "Endpoint":
         """Return a client whose requests pause for `timeout_s` in all, which may be 0 or `math.inf`.
 
-        An endpoint that has never answered still gets no more than `FIRST_RETRY_TIMEOUT_S`. With `stop`, the new
-        client heeds that event instead of this client's.
+        An endpoint that has never answered still gets no more than `FIRST_RETRY_TIMEOUT_S`, except after
+        `outlasting_outages`. With `stop`, the new client heeds that event instead of this client's.
         """
         client = copy.copy(self)
         client._retry_timeout_s, client._on_wait = timeout_s, on_wait or self._on_wait
         client.stop = stop or self.stop
+        return client
+
+    def outlasting_outages(self) -> "Endpoint":
+        """Return a client whose requests pause without end, also for an endpoint that has never answered."""
+        client = self.with_retries(math.inf)
+        client._outlasts_outages = True
         return client
 
     def close(self) -> None:
@@ -250,7 +262,7 @@ class Endpoint:
     def pauses(self) -> Pauses:
         """Return a new back-off for one request."""
         timeout_s = RETRY_TIMEOUT_S if self._retry_timeout_s is None else self._retry_timeout_s
-        if not self._host.has_answered:
+        if not (self._host.has_answered or self._outlasts_outages):
             timeout_s = min(timeout_s, FIRST_RETRY_TIMEOUT_S)
         return Pauses(self.stop, timeout_s, self.timing, self._on_wait)
 
@@ -294,16 +306,20 @@ class Endpoint:
                 guard()
             try:
                 status, data = answer or self._send(operation, body, key, headers or {})
-            except ssl.SSLCertVerificationError as error:
-                raise CommandFailed(
-                    f"{self.url}: {error.verify_message}; see AWS_CA_BUNDLE"
-                ) from error
             except (OSError, UnicodeError) as error:
-                if self._silence_s_max and isinstance(error, TimeoutError):
+                cause = _reason_of(error)
+                # While a server restarts, a proxy before it may show a certificate of its own.
+                is_passing = self._outlasts_outages and self._host.has_answered
+                if isinstance(cause, ssl.SSLCertVerificationError) and not is_passing:
+                    raise CommandFailed(
+                        f"{self.url}: {cause.verify_message}; see AWS_CA_BUNDLE"
+                    ) from error
+                if self._silence_s_max and isinstance(cause, TimeoutError):
                     raise CommandFailed(
                         f"no answer from {self.url} to {operation} in {self._silence_s_max:g} s"
                     ) from None
-                on_doubt()
+                if not isinstance(error, NotSent):
+                    on_doubt()
                 self._wait_for_answer(pauses, error)
                 continue
             if is_failure(status):
@@ -399,9 +415,11 @@ class Endpoint:
             try:
                 key = self.key()
                 status, data = self._post(headers, body, key, "sts")
-            except (StoreRefused, ssl.SSLCertVerificationError):
+            except StoreRefused:
                 return ""  # the first call reports what is wrong
             except (OSError, UnicodeError) as error:
+                if isinstance(_reason_of(error), ssl.SSLCertVerificationError):
+                    return ""  # likewise
                 self._wait_for_answer(pauses, error)
                 continue
             if not status_passes(status):
@@ -439,7 +457,7 @@ class Endpoint:
         pauses.wait(f"{refusal}. Renew {credentials.origin}")
 
     def _wait_for_answer(self, pauses: Pauses, error: Exception) -> None:
-        if isinstance(error, TimeoutError) and not self._host.has_answered:
+        if isinstance(_reason_of(error), TimeoutError) and not self._host.has_answered:
             pauses.count_attempts()
         pauses.wait(f"no answer from {self.url}: {error}")
 
@@ -492,6 +510,10 @@ class Endpoint:
             # The machine has slept between signing and sending. If its clock were wrong, no call would have worked.
             return self.credentials.has_worked
         return cause in RETRIED or (awaits_table and cause is Cause.TABLE_BUSY)
+
+
+def _reason_of(error: Exception) -> Exception:
+    return error.reason if isinstance(error, NotSent) else error
 
 
 def error_of(data: bytes) -> tuple[str, str]:

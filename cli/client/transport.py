@@ -2,13 +2,15 @@
 
 import ssl
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from http.client import HTTPException
 from typing import Final, Protocol, cast
 from urllib.parse import unquote
 
 import certifi
 import urllib3
-from urllib3.connection import HTTPConnection
+from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import HTTPError
 
 from cli.base.failures import CommandFailed
@@ -23,17 +25,52 @@ _AGENT: Final = {"user-agent": f"python-urllib3/{urllib3.__version__}"}  # type:
 """What urllib3 adds to its own requests. The audit trail shows it."""
 
 
+class NotSent(OSError):
+    """No connection was made, so the request has had no effect and never will.
+
+    Attributes:
+        reason: The error of the name's look-up, the socket, TLS or the proxy.
+    """
+
+    def __init__(self, reason: OSError) -> None:
+        super().__init__(str(reason))
+        self.reason = reason
+
+
 class Transport(Protocol):
     """Carries requests to an endpoint. Threads share one."""
 
     def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
-        """Return the status and the body of the answer. Raises `OSError` without one."""
+        """Return the status and the body of the answer. Raises `OSError` without one, which may be `NotSent`."""
 
     def pipeline(self, requests: Sequence[Request]) -> list[Answer | None]:
         """Send the requests at once. Return each one's answer, or None for it; nothing if none was sent."""
 
     def close(self) -> None:
         """Close what is open. No request may be in progress."""
+
+
+@contextmanager
+def _connecting() -> Iterator[None]:
+    """Mark the errors of a new connection. Their types do not tell: a reset may also come after the request."""
+    try:
+        yield
+    except HTTPError as error:
+        raise NotSent(_cause_of(error)) from None
+    except (OSError, HTTPException) as error:
+        raise NotSent(error if isinstance(error, OSError) else OSError(repr(error))) from None
+
+
+class _PlainConnection(HTTPConnection):
+    def connect(self) -> None:
+        with _connecting():
+            super().connect()
+
+
+class _TlsConnection(HTTPSConnection):
+    def connect(self) -> None:
+        with _connecting():
+            super().connect()
 
 
 class HttpTransport:
@@ -64,9 +101,11 @@ class HttpTransport:
         except HTTPError:
             # The proxy's text is not repeated: it may hold a password.
             raise CommandFailed(f"{'HTTPS_PROXY' if proxy else url} is no URL for HTTP") from None
+        is_tls = self._pool.scheme == "https"
+        self._pool.ConnectionCls = _TlsConnection if is_tls else _PlainConnection
 
     def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
-        """Return the status and the body of the answer. Raises `OSError` without one."""
+        """Return the status and the body of the answer. Raises `OSError` without one, which may be `NotSent`."""
         try:
             with self._pool.urlopen(
                 "POST",
@@ -117,7 +156,8 @@ def _proxy_manager(proxy: str, tls: ssl.SSLContext | None) -> urllib3.ProxyManag
 def _cause_of(error: HTTPError) -> OSError:
     """Return the error of the socket or of TLS that urllib3 has wrapped."""
     if isinstance(error, urllib3.exceptions.ProxyError):
-        return OSError(f"the proxy fails: {error.original_error}")
+        failure = OSError(f"the proxy fails: {error.original_error}")
+        return NotSent(failure) if isinstance(error.original_error, NotSent) else failure
     causes = (each for each in (*error.args, error.__cause__) if isinstance(each, OSError))
     return next(causes, OSError(f"its answer is cut off or is no HTTP ({type(error).__name__})"))
 
