@@ -11,7 +11,7 @@ only a `note`, which is JSON with a version of its own.
 import base64
 import secrets
 import zlib
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -218,6 +218,7 @@ class Row(NamedTuple):
         is_end_asked: Whether the replicator is to end for good.
         suspects: Keys, as JSON, that a replicator may have written after it lost the lease.
         note: What the switch has noted about its own steps.
+        is_abandoned: Whether a switch has ended the following without its source. No replicator resumes it.
     """
 
     holder: str
@@ -229,6 +230,7 @@ class Row(NamedTuple):
     suspects: tuple[str, ...]
     state: State
     note: str = ""
+    is_abandoned: bool = False
 
     def is_held(self, now: float) -> bool:
         """Whether a replicator seems to be running. It compares two clocks, so the lease itself does not use it."""
@@ -265,6 +267,7 @@ def decode_row(item: Mapping[str, Any]) -> Row:
             tuple(item.get("suspects", {}).get("SS", ())),
             msgspec.json.decode(plain, type=State),
             item.get("note", {}).get("S", ""),
+            item.get("abandoned", {}).get("BOOL", False),
         )
     except (KeyError, ValueError, zlib.error, msgspec.MsgspecError) as error:
         raise CommandFailed(
@@ -291,14 +294,14 @@ class StateTable:
         """Return the text of a row that is no replicator's; empty if there is none."""
         return str(self._item(key).get("note", {}).get("S", ""))
 
-    def write_text(self, key: str, text: str) -> None:
-        """Store the text of such a row. An empty one removes it."""
+    def write_text(self, key: str, text: str, guard: Callable[[], None] | None = None) -> None:
+        """Store the text of such a row, with the `guard` of `Endpoint.call`. An empty one removes it."""
         if not text:
             self._is_accepted("DeleteItem", self._request(key))
             return
         update = {"UpdateExpression": "SET note = :text"}
         values = {"ExpressionAttributeValues": {":text": {"S": text}}}
-        self._endpoint.call("UpdateItem", self._request(key) | update | values)
+        self._endpoint.call("UpdateItem", self._request(key) | update | values, guard=guard)
 
     def ask_to_drain(self, name: str) -> str:
         """Ask for proof that every change made so far has arrived; `State.drained` then has the returned token."""
@@ -314,14 +317,21 @@ class StateTable:
         """Keep a text in the row, until the row is replaced."""
         self._ask(name, "SET note = :value", {"S": text})
 
-    def swap_note(self, name: str, seen: str, text: str) -> bool:
-        """Replace the note if it is still as it was seen. Returns whether the row has `text` now."""
+    def swap_note(self, name: str, seen: str, text: str, *, abandons: bool = False) -> bool:
+        """Replace the note if it is still as it was seen. Returns whether the row has `text` now.
+
+        With `abandons`, the same write asks the replicator to end, and sets `Row.is_abandoned`.
+        """
         # The note is `text` already if the answer to an earlier attempt was lost.
         condition = "note IN (:seen, :text)"
         if not seen:
             condition = f"attribute_exists(beat) AND (attribute_not_exists(note) OR {condition})"
-        values = {":seen": {"S": seen}, ":text": {"S": text}}
-        return self._update(name, "SET note = :text", condition, values)
+        update = "SET note = :text"
+        values: Members = {":seen": {"S": seen}, ":text": {"S": text}}
+        if abandons:
+            update += ", end_asked = :true, abandoned = :true"
+            values[":true"] = {"BOOL": True}
+        return self._update(name, update, condition, values)
 
     def reopen(self, name: str, seen: Row) -> None:
         """Let an ended row be followed again from its positions, unless it has changed or has a note."""
@@ -379,7 +389,7 @@ class StateTable:
             unchanged = "beat = :seen"
             values[":seen"] = {"N": str(seen.beat)}
             if not is_resumed:
-                update += " REMOVE drain_asked, end_asked, suspects, note"
+                update += " REMOVE drain_asked, end_asked, suspects, note, abandoned"
         # The second condition holds if the answer to an earlier attempt was lost.
         return self._update(name, update, f"{unchanged} OR holder = :holder", values)
 

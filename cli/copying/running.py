@@ -6,6 +6,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, fields
+from functools import partial
 from itertools import permutations
 from typing import TextIO
 
@@ -135,5 +136,5 @@ class _Command:
             self.environment,
             flags.metrics or "",
             is_plan_only=flags.dry_run,
-            watch=None if flags.ignore_late_writes else StrayWrites,
+            watch=partial(StrayWrites, gates=[]),
         )

@@ -20,6 +20,7 @@ Read `replicator.py` first, then `reader.py` and `lineage.py`.
     changes.py          records, and the writes that they come to (pure)
     applying.py         writes to the target under the lease
     unanswered.py       the keys of writes that may still arrive late
+    watching.py         what lets a watch for other writers hold those writes back
     lease.py            what keeps a second replicator out
     options.py          what the user can ask, and the intervals
     failures.py         the reasons for which a replicator stops

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, nullcontext
+from itertools import islice
 from typing import Final, TypeVar
 
 import msgspec
@@ -15,9 +17,12 @@ from cli.copying.following.failures import ItemRefused
 from cli.copying.following.lease import Lease
 from cli.copying.following.options import Options
 from cli.copying.following.unanswered import Unanswered
+from cli.copying.following.watching import Watch
 
 GET_KEYS_MAX: Final = 100
 """The most keys in a BatchGetItem."""
+ADMITTED_MAX: Final = 4000
+"""The most writes that a watch admits at once. It stores a digest of each in one item."""
 _T = TypeVar("_T")
 
 
@@ -48,15 +53,14 @@ class Applier:
         lease: Lease,
         options: Options,
         suspect_keys: SuspectKeys,
-        on_write: Callable[[list[msgspec.Raw]], None] = lambda _: None,
+        watch: Watch | None = None,
         remedy: Callable[[msgspec.Raw], Remedy] = lambda _: Remedy.NONE,
     ) -> None:
         """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes.
 
-        `on_write` gets each batch before it is sent, and again after each attempt that may have taken effect.
-        `remedy` is that of `Writer`.
+        A `watch` admits the writes, and guards each attempt. `remedy` is that of `Writer`.
         """
-        self._on_write = on_write
+        self._watch = watch
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
@@ -68,7 +72,7 @@ class Applier:
             options.rate,
             None,
             self._refuse,
-            lease.guard,
+            (watch or lease).guard,
             self._note_doubt,
             remedy,
         )
@@ -85,9 +89,8 @@ class Applier:
         return {key_of_request(each, self._keys) for each in self._in_doubt}
 
     def write(self, batch: list[msgspec.Raw]) -> None:
-        """Write one batch, in the caller's thread."""
+        """Write one batch, in the caller's thread. Only a load, which has no watch, needs no admission."""
         self._lease.guard()
-        self._on_write(batch)
         try:
             self._writer.write(batch)
             self._lease.guard()
@@ -97,7 +100,10 @@ class Applier:
 
     def write_all(self, requests: Iterable[msgspec.Raw]) -> None:
         """Write requests with distinct keys, several batches at a time."""
-        self._each(self.write, batches(requests))
+        left = iter(requests)
+        while some := list(islice(left, ADMITTED_MAX)):
+            with self._admitting(some):
+                self._each(self.write, batches(some))
 
     def apply(self, records: list[Record]) -> None:
         """Make each item that the records name as its last record has it, or as the source has it now."""
@@ -115,7 +121,11 @@ class Applier:
 
     def _note_doubt(self, batch: list[msgspec.Raw]) -> None:
         self.unanswered.add(batch)
-        self._on_write(batch)
+        if self._watch is not None:
+            self._watch.note_doubt(batch)
+
+    def _admitting(self, requests: list[msgspec.Raw]) -> AbstractContextManager[None]:
+        return self._watch.admitting(requests) if self._watch and requests else nullcontext()
 
     def _each(self, work: Callable[[_T], None], parts: Iterable[_T]) -> None:
         for _ in self._pool.map(work, parts):
@@ -138,8 +148,9 @@ class Applier:
                 for key in keys
                 if value_of(key) not in seen
             ]
-            for batch in batches(requests):
-                self.write(batch)
+            with self._admitting(requests):
+                for batch in batches(requests):
+                    self.write(batch)
             if len(left) == len(keys):
                 pauses.wait(f"{self._source.url} leaves all reads of {self._old} unprocessed")
             keys = left

@@ -34,3 +34,13 @@ class LeaseHeld(CommandFailed):
 
 class LeaseLost(CommandFailed):
     """Another replicator has taken this one's place, or its state was removed."""
+
+
+class Abandoned(CommandFailed):
+    """A switch has made the target the written side without the source, whose further changes must not arrive."""
+
+    def __init__(self, name: str, url: str) -> None:
+        super().__init__(
+            f"the clients have fallen back to {name} at {url}, so no change is copied into it any more."
+            " `quorate switch` to that side names the writes that it lacks"
+        )

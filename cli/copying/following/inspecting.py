@@ -37,6 +37,7 @@ from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
 from cli.copying.following.failures import (
     START_OVER,
+    Abandoned,
     LeaseHeld,
     StreamChanged,
     TableReplaced,
@@ -86,6 +87,8 @@ class Inspector:
         if row is None:
             return False
         state, options = row.state, self._options
+        if row.is_abandoned and not options.is_skipping:
+            raise Abandoned(self._new, self._target.url)
         if state.progress.phase is Phase.ENDED:
             # A supervisor that starts the old command again must not bring the old direction back.
             # `--since` is no exception, as '10m ago' names a later time at each start.

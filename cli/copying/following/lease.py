@@ -88,12 +88,12 @@ class Lease:
         # The monotonic clock stands still while a machine sleeps, and the other one can be set back.
         return max(monotonic - self._renewed_at[0], wall - self._renewed_at[1])
 
-    def guard(self) -> None:
-        """Return when an item may be sent. Raises `LeaseLost` or `Stopped`."""
+    def guard(self, stop: threading.Event | None = None) -> None:
+        """Return when an item may be sent. Raises `LeaseLost`, or `Stopped` at this event or the replicator's."""
         while not self._is_lost:
             if self._is_valid():
                 return
-            if self._timing.wait(self._stop, GUARD_PAUSE_S) and not self._is_lost:
+            if self._timing.wait(stop or self._stop, GUARD_PAUSE_S) and not self._is_lost:
                 raise Stopped
         raise self._loss()
 
@@ -106,5 +106,5 @@ class Lease:
     def _loss(self) -> LeaseLost:
         return LeaseLost(
             f"this follower has lost its lease on {self._name}: another took its place while it was paused or cut"
-            " off, or its state was removed. Check the target with `quorate compare`"
+            " off, the clients have fallen back, or its state was removed. Check the target with `quorate compare`"
         )

@@ -67,6 +67,7 @@ class Options:
         since: Instead of any load: the Unix time at which both tables were equal.
         is_skipping: With `since`: read the stream and store positions, but write no item. The switch does so
             before it turns round, so that the way back starts at exact positions and repeats nothing.
+        ignore_late_writes: Whether a way back is followed without the watch for other writers at the target.
         overlap_s: How long before the load's moment the replay begins. It covers clocks that differ, and the
             minute around an export's time whose writes may be in it or not.
         empty_pages: The number of empty pages in a row that show that an open shard has no more records.
@@ -86,6 +87,7 @@ class Options:
     unfiltered: bool = False
     since: float | None = None
     is_skipping: bool = False
+    ignore_late_writes: bool = False
     overlap_s: float = 300.0
     empty_pages: int = 20
     intervals: Intervals = Intervals()
@@ -110,6 +112,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         enable_stream=flags.enable_stream,
         export=flags.from_export or "",
         unfiltered=flags.unfiltered,
+        ignore_late_writes=flags.ignore_late_writes,
         since=flags.since.at_ms / 1000 if flags.since else None,
         intervals=Intervals(**given(lease_s=flags.lease, retention_s=flags.stream_retention)),
         **given(overlap_s=flags.overlap, empty_pages=flags.empty_pages),

@@ -98,6 +98,8 @@ class StreamReader:
         self._drain_at = math.inf
         # The shards that have had their run; None until a drain has settled.
         self._proven: set[str] | None = None
+        self._look_from = math.inf  # the Unix time at which the last look began
+        self._looked: set[str] = set()  # the shards that have been read to their ends since
 
     def close(self) -> None:
         """Wait for the calls that are under way. If `step` has raised, set the source's `stop` first."""
@@ -131,6 +133,19 @@ class StreamReader:
         # A shard that has ended may have a child that is not listed yet, with changes from before the drain.
         open_ends = (*self._polls, *self._ended_at, *self._lineage.childless())
         return all(self._lineage.is_within(name, self._proven) for name in open_ends)
+
+    def begin_look(self) -> None:
+        """Begin to read each shard to its end at once. Unlike a drain, it trusts a shard that was at its end."""
+        self._look_from, self._looked = self._timing.now_s(), set()
+        for poll in self._polls.values():
+            poll.due_at = 0.0
+
+    @property
+    def has_looked(self) -> bool:
+        """Whether the look that was begun last is complete."""
+        lineage = self._lineage
+        is_listed = self._created_at is not None and not lineage.childless()
+        return is_listed and self._looked.issuperset(lineage.readable())
 
     def step(self, apply: Callable[[list[Record]], None]) -> float:
         """Do one round, and return the seconds until the next is due.
@@ -283,6 +298,12 @@ class StreamReader:
             poll.iterator, poll.due_at = read.page.next_shard_iterator, now + poll.pause_s
             if self._proven is not None and poll.is_at_end:
                 self._proven.add(name)
+            if self._look_from < math.inf and name not in self._looked:
+                is_later = lineage[name].record_at >= self._look_from and not self._is_source_ahead
+                if is_later if records else poll.is_at_end:
+                    self._looked.add(name)
+                else:
+                    poll.due_at = now
 
     def _note_records(self, name: str, count: int, asked_at: float) -> None:
         poll, record_at = self._polls[name], self._lineage[name].record_at

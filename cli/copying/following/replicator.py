@@ -6,7 +6,7 @@ The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
 - The replay begins before the load's moment and writes whole items, each key's in order. So it ends with each
   item's last state, whatever the load has read, and however much of it a crash repeats.
 - What is stored is never ahead of what the target has acknowledged.
-- Items are written only under the lease.
+- Items are written only under the lease, and only when a `Watch` lets them through.
 - The state names the target only once that has the source's key, tags and policy.
 - An index of the target is deleted only once the state says how to add it again. Until it is built, the replicator
   is not ready, and confirms no drain.
@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from functools import partial
 from types import MappingProxyType
-from typing import Final, Protocol
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -46,7 +46,7 @@ from cli.client.tables import await_table, describe
 from cli.copying.following.applying import Applier
 from cli.copying.following.changes import Record, value_of
 from cli.copying.following.export_loading import ExportLoad
-from cli.copying.following.failures import Gap
+from cli.copying.following.failures import Abandoned, Gap
 from cli.copying.following.inspecting import Inspector
 from cli.copying.following.lease import Lease, await_free
 from cli.copying.following.options import Options
@@ -54,6 +54,7 @@ from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
 from cli.copying.following.unanswered import inherited
+from cli.copying.following.watching import Watch
 from cli.copying.left_out import HeldIndexes
 from cli.copying.protections import GUARDS
 from cli.copying.settings import Setting
@@ -65,19 +66,6 @@ LAST_KEYS_BYTES_MAX: Final = 100_000
 _MAY_DIFFER: Final = "cannot make sure that every item is right: run quorate compare"
 LAST_STORE_S: Final = 3.0
 """How long a replicator that stops tries to store its state. If it cannot, the next one repeats a little."""
-
-
-class Watch(Protocol):
-    """Looks for other writers at the target, while a replicator holds the lease."""
-
-    def begin(self, row: Row) -> bool:
-        """Return whether it watches the following that resumes from this row."""
-
-    def note(self, batch: list[msgspec.Raw]) -> None:
-        """Note writes of the replicator, before they are sent."""
-
-    def run(self, stop: threading.Event) -> None:
-        """Watch until `stop` is set. Raises `CommandFailed` to end the replicator."""
 
 
 class Replicator:
@@ -198,7 +186,7 @@ class Replicator:
             self._say(f"waits up to {row.lease_s:g} s to see whether the last follower still runs")
         row = await_free(states, self._name, self._timing, self._stop, self._intervals.look_s)
         if row is not None and self._inspector.is_resumed(row):
-            if self._watch is not None and not self._watch.begin(row):
+            if self._watch is not None and not self._watch.begin(row, self._lease):
                 self._watch = None
             suspect_keys = inherited(row, self._timing.now_s(), self._options.overlap_s)
             state = replace(row.state, failure="", suspect_keys=suspect_keys)
@@ -208,6 +196,8 @@ class Replicator:
             self._row = row
             self._last_keys += state.last_keys
         else:
+            if self._watch is not None:
+                self._watch.begin(None, self._lease)
             self._watch = None
             states.create()
             state = self._inspector.begin(self._say)
@@ -260,7 +250,7 @@ class Replicator:
             self._lease,
             self._options,
             self._current.suspect_keys or SuspectKeys(),
-            self._watch.note if self._watch else lambda _: None,
+            self._watch,
             indexes.remedy,
         )
         with closing(applier):
@@ -459,7 +449,11 @@ class Replicator:
             if is_urgent or self._lease.age_s() >= min(due_s, intervals.lease_s / 4):
                 self._lease.store(states, self._snapshot())
                 stored = done
-            self._row = states.read(self._name) or self._row
+            row = states.read(self._name)
+            # Not left to the thread that works, which may be waiting for the source.
+            if row is not None and row.is_abandoned:
+                raise Abandoned(self._name, self._target.url)
+            self._row = row or self._row
             self._timing.wait(self._wake, min(intervals.look_s, intervals.lease_s / 8))
 
     def _check(self) -> None:

@@ -19,7 +19,8 @@ from cli.copying.following.display import Display
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
-from cli.copying.following.replicator import Replicator, Watch
+from cli.copying.following.replicator import Replicator
+from cli.copying.following.watching import Watch
 
 SHOW_S: Final = 0.5
 """Between two looks at the replicators' progress."""

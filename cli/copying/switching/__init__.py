@@ -12,6 +12,9 @@ The source is called the old side here, and the target the new side. The way bac
     time_to_live.py  keeps trying a time to live that the new side refuses for now
     late_writes.py   looks for writes that reach the old side after the switch
     stray_writes.py  goes on with that while the old side is followed back
+    gate.py          holds the writes of the way back until that watch has looked
+    own_writes.py    the marks by which the watch knows those writes
+    suspects.py      judges the other writes
     clients.py       prompts, and the commands that stop and move the application
     options.py       what the user can ask
     parser.py        the flags

@@ -17,6 +17,7 @@ from cli.copying.following.options import Options
 from cli.copying.following.replicator import Replicator
 from cli.copying.protections import Protections
 from cli.copying.switching import journal
+from cli.copying.switching.stray_writes import StrayWrites
 
 SKIPPING_LEASE_S: Final = 4.0
 """The lease of the replicator that only skips. It writes no item, and after a crash stopped writers wait for it."""
@@ -56,8 +57,9 @@ class Direction:
         source, target = (
             each.with_retries(math.inf, stop=self._stop) for each in (self._source, self._target)
         )
+        watch = StrayWrites(source, target, self._names, options)
         replicator = self._replicator = Replicator(
-            source, target, self._names, options, lambda _: None
+            source, target, self._names, options, lambda _: None, watch=watch
         )
 
         def run() -> None:

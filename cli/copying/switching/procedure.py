@@ -390,7 +390,8 @@ class Switch:
             if lacking:
                 awaited[pair.new_name] = expiry_attribute(self._old, pair.old_name)
             if self.has_way_back:
-                stray_writes.hand_over(self._old, pair)
+                back = read_row(self._old, pair.old_name).state
+                stray_writes.hand_over(self._old, pair.old_name, pair.row.state, back)
         if awaited:
             self._note = replace(self._note, awaited_expiries=awaited)
         return findings

@@ -87,7 +87,10 @@ def _run(
         ignores_unanswered=flags.ignore_unanswered,
         is_one_way=flags.one_way,
         replicator=following.Options(
-            parallel=flags.parallel, empty_pages=flags.empty_pages, leave_out=tuple(flags.leave_out)
+            parallel=flags.parallel,
+            empty_pages=flags.empty_pages,
+            leave_out=tuple(flags.leave_out),
+            ignore_late_writes=flags.ignore_late_writes,
         ),
     )
     with ExitStack() as stack:
@@ -128,7 +131,7 @@ def _run(
                     complain,
                     environment,
                     flags.metrics,
-                    watch=None if flags.ignore_late_writes else StrayWrites,
+                    watch=partial(StrayWrites, gates=[]),
                 )
             finally:
                 new.stop.set()

@@ -14,6 +14,7 @@ from cli.copying.following.replicator import Replicator
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
 from cli.copying.switching.running import switch
+from cli.copying.switching.stray_writes import StrayWrites
 from tests.support.awkward_source import AwkwardSource, Clock, Quirks
 from tests.support.waiting import wait_until
 
@@ -128,7 +129,8 @@ class Stage:
         for name in self.names:
             stop, failures = threading.Event(), []
             sides = source.endpoint(stop), target.endpoint(stop)
-            replicator = Replicator(*sides, (name, name), options, lambda _: None)
+            watch = StrayWrites(*sides, (name, name), options)
+            replicator = Replicator(*sides, (name, name), options, lambda _: None, watch=watch)
 
             def run(replicator=replicator, failures=failures):
                 try:
@@ -184,11 +186,11 @@ class Stage:
     def await_all(self, side):
         wait_until(lambda: self.has_all(side), PATIENCE_S, f"{side.url} has every write", 0.005)
 
-    def follow_back(self):
+    def follow_back(self, **options):
         """Show that the new side has everything, and that the old side gets what is written from now on."""
         assert self.application.side is self.new
         assert self.has_all(self.new)
-        self.follow(self.new, self.old)
+        self.follow(self.new, self.old, **options)
         self.application.write()
         self.await_all(self.old)
 

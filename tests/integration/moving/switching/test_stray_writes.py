@@ -10,7 +10,6 @@ from cli.base.failures import CommandFailed
 from cli.client.replicator_state import StateTable
 from cli.copying.comparing.comparison import Comparison, Options
 from cli.copying.following.replicator import Replicator
-from cli.copying.switching import stray_writes
 from cli.copying.switching.stray_writes import StrayWrites
 from tests.integration.moving.switching.stage import PATIENCE_S, QUIRKS, REPLICATOR, SPEED, Stage
 from tests.support.awkward_source import FRIENDLY
@@ -125,17 +124,6 @@ def test_expiry_and_a_repair_are_no_stray_writes():
             back.follow_writes()
 
 
-def test_writes_that_the_watch_has_no_room_for_are_compared(monkeypatch):
-    monkeypatch.setattr(stray_writes, "OWN_WRITES_MAX", 0)
-    with Stage(quirks=FRIENDLY) as stage:
-        assert stage.switch().code == 0
-        stage.clock.advance(LATE_S)
-        with WayBack(stage) as back:
-            back.follow_writes()
-            stage.old.tables["orders"].put(STRAY)
-            assert '{"pk":{"S":"stray"}}' in back.await_failure()
-
-
 @pytest.mark.parametrize("cause", ["dynamodb:GetRecords", "switched off", "version 2"])
 def test_a_stream_that_cannot_be_watched_ends_the_follower(cause):
     with Stage(quirks=FRIENDLY) as stage:
@@ -161,7 +149,9 @@ def test_stored_positions_are_read_and_those_of_another_following_do_not_count()
                 '"replay_from":1.0,"reported_until":2.0,"version":1}'
             )
             StateTable(old).write_text("orders:watch", text)
-            assert StrayWrites(stage.new.endpoint(), old, NAMES, WAY_BACK).begin(row) is counts
+            assert (
+                StrayWrites(stage.new.endpoint(), old, NAMES, WAY_BACK).begin(row, None) is counts
+            )
 
 
 def test_the_clients_writes_after_a_switch_back_are_none():

@@ -160,7 +160,7 @@ def test_an_old_stream_that_cannot_be_watched_is_reported_and_does_not_bar_the_w
         run = stage.switch()
         assert (run.code, "may have gone unnoticed" in run.text) == (3, True)
         assert stage.switch().code == 0
-        stage.follow_back()
+        stage.follow_back(ignore_late_writes=True)
 
 
 @pytest.mark.parametrize("is_before", [False, True])
@@ -308,7 +308,7 @@ def test_one_way_needs_neither_the_new_stream_nor_a_scan_and_says_what_it_has_no
 def test_a_write_to_the_old_side_after_the_watch_is_found_by_the_switch_back():
     with Stage(quirks=FRIENDLY) as stage:
         assert stage.switch().code == 0
-        stage.follow_back()
+        stage.follow_back(ignore_late_writes=True)
         stage.old.tables["orders"].put(STRAY)
         run = stage.switch(is_back=True)
         assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
@@ -319,7 +319,7 @@ def test_a_stray_write_outside_the_sample_is_found_before_the_writers_stop(monke
     monkeypatch.setattr(Comparison, "of_sample", lambda self, _: self.of_keys([]))
     with Stage(quirks=FRIENDLY) as stage:
         assert stage.switch().code == 0
-        stage.follow_back()
+        stage.follow_back(ignore_late_writes=True)
         stage.old.tables["orders"].put(STRAY)
         stage.clock.advance(600)  # the pause compares the keys of recent writes
         run = stage.switch(is_back=True)
