@@ -28,7 +28,7 @@ from cli.connecting.credentials import key_for_exports
 from datamodel.errors import DynamoDBError
 from datamodel.files.export_layout import ROOT, SUMMARY
 from datamodel.files.ion.text import TextIon
-from datamodel.files.ion.values import NotIon, NoValue, Symbols
+from datamodel.files.ion.values import IS_JSON, NotIon, NoValue, Symbols, is_dynamodb_json
 from datamodel.files.records import TEXT_BYTES_MAX
 from datamodel.items.items import normalise_item
 from runtime.objects.s3_service import RenewedKey
@@ -285,7 +285,7 @@ def items(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[bytes
         if ion is None:
             return bytes(msgspec.json.decode(line, type=_ItemLine).item)
         item = _fields(ion.decode(line)[0]).get("Item", {})
-        return msgspec.json.encode(normalise_item(_fields(item))[0])
+        return msgspec.json.encode(_ion_item(item))
 
     with _decompressed(data, file) as lines:
         yield from _decoded(lines.readline, file, decode, ("item", "items"))
@@ -343,11 +343,17 @@ def _ion_change(ion: TextIon, line: bytes) -> Change:
     if "Record" in members:
         members = _fields(members["Record"])
     images = {
-        name: normalise_item(_fields(members[name]))[0]
+        name: _ion_item(members[name])
         for name in ("Keys", "NewImage", "OldImage")
         if name in members
     }
     return msgspec.convert(images, Change)
+
+
+def _ion_item(value: Mapping[str, Any]) -> Members:
+    if is_dynamodb_json(fields := _fields(value)):
+        raise NotIon(f"{IS_JSON}: set outputFormat in the manifest to DYNAMODB_JSON")
+    return normalise_item(fields)[0]
 
 
 def _fields(value: Mapping[str, Any]) -> dict[str, Any]:

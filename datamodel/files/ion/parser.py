@@ -6,7 +6,7 @@ from typing import Any
 from datamodel.files.encodings import not_utf8
 from datamodel.files.ion.binary import VERSION_MARK, BinaryIon
 from datamodel.files.ion.text import TextIon
-from datamodel.files.ion.values import NotIon, NoValue, Symbols
+from datamodel.files.ion.values import IS_JSON, NotIon, NoValue, Symbols, is_dynamodb_json
 from datamodel.files.records import (
     EXPECTED_ITEM,
     TOO_LONG,
@@ -67,6 +67,9 @@ class IonParser(Parser):
         if is_table:
             self._symbols.define(fields)
             return None
+        if is_dynamodb_json(fields.get("Item", {}).get("M", {})):
+            advice = "give InputFormat DYNAMODB_JSON, or name a seed's file .json"
+            return Fault(self._index, line, f"{IS_JSON}: {advice}.")
         members = {name: _member(name, member) for name, member in fields.items()}
         return entry_of(members, self._index, line, self._is_bulk_put)
 

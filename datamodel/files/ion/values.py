@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from datamodel.items.attribute_values import TOO_DEEP, AttributeValue
+from datamodel.items.attribute_values import TOO_DEEP, TYPES, AttributeValue
 from datamodel.limits import NESTING_DEPTH_MAX
 
 SYMBOL_TABLE: Final = "$ion_symbol_table"
@@ -13,6 +13,7 @@ NUMBER_BYTES_MAX: Final = 500
 
 FLOAT: Final = "An Ion float is not exact: write the number as a decimal, such as 1.5 or 15d-1"
 NO_TYPE: Final = "DynamoDB has no type for an Ion {}: write a string"
+IS_JSON: Final = "The record is DynamoDB JSON, not Ion"
 
 _SETS: Final = {"$dynamodb_SS": "S", "$dynamodb_NS": "N", "$dynamodb_BS": "B"}
 _SYSTEM_SYMBOLS: Final = (
@@ -101,6 +102,18 @@ def annotated(annotation: str, value: AttributeValue) -> AttributeValue:
             f"A value with the annotation {annotation} is no list, or has a member of another type"
         )
     return {kind + "S": [member[kind] for member in value["L"]]}
+
+
+def is_dynamodb_json(item: dict[str, AttributeValue]) -> bool:
+    """Whether an item that was read as Ion has only values like `{"S": "text"}`.
+
+    JSON is valid Ion, where these are maps. No real item is like that, since its key is no map.
+    """
+    for value in item.values():
+        fields = value.get("M")
+        if fields is None or len(fields) != 1 or not fields.keys() <= TYPES:
+            return False
+    return bool(item)
 
 
 def check_depth(depth: int) -> None:
