@@ -29,6 +29,7 @@ from cli.connecting.credentials import (
 )
 from cli.up.cluster_file import ClusterFile, NoCluster, read_cluster_file
 from runtime.aws_domains import aws_url
+from runtime.objects.s3_service import DEFAULT_REGION
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import KeyPair
 from runtime.settings.general import ACCOUNT_ID, REGION
@@ -142,13 +143,19 @@ def endpoint_of(
     """Return the endpoint at a URL or at `aws`, for the side `from` or `to`, or for the empty one.
 
     A URL on the command line counts for more than `AWS_REGION`, which is the same for both sides. So without a flag
-    for the region, requests to a Quorate are signed for the region that it serves at that URL. Long waits are told
-    on `err`. `file` and `root_files` are those of `Profiles.search`.
+    for the region, requests to a Quorate are signed for the region that it serves at that URL. The profile that
+    gives the key also gives the CAs, and any other server's region. If a flag names it for a URL, it wins over the
+    variables.
+
+    Long waits are told on `err`. `file` and `root_files` are those of `Profiles.search`.
     """
     given, say = variables_of(environment), partial(tell, err or sys.stderr)
     profiles = Profiles(given)
     is_aws = place == AWS or bool(aws_region_of(place))
-    bundle = profiles.ca_bundle(profile) if is_aws or profile else ca_bundle_of(given)
+    has_profile = bool(is_aws or profile or profiles.signs_by_usual_profile(side, file, root_files))
+    if profile and not is_aws:
+        profiles = profiles.preferring(profile)
+    bundle = profiles.ca_bundle(profile) if has_profile else ca_bundle_of(given)
     on_wait = wait_reporter(REAL_TIME.monotonic_s, say)
     create = partial(
         Endpoint, stop=stop, ca_bundle=bundle, silence_s_max=silence_s_max, on_wait=on_wait
@@ -157,9 +164,12 @@ def endpoint_of(
     region = region or aws_region_of(place)
     if not (region or is_aws):
         region = create(place, "", KeyPair("", "")).own_region()
+        region = region or (profiles.region(profile) if profile else "")
     if not region:
         variables.append("AWS_REGION" if "AWS_REGION" in given else "AWS_DEFAULT_REGION")
-        region = region_of(given) or (profiles.region(profile) if is_aws else "us-east-1")
+        region = region_of(given) or (profiles.region(profile) if has_profile else "")
+    if not region and not is_aws:
+        region = DEFAULT_REGION
     if not region:
         raise CommandFailed(f"say which region of AWS: {flag_of(side, 'region')}")
     if not REGION_NAME.fullmatch(region):

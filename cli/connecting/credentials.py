@@ -136,8 +136,15 @@ class Profiles:
 
     def ca_bundle(self, profile: str | None) -> str:
         """Return the file with further authorities that a variable or the profile names; empty if none does."""
-        of_profile = self._settings(profile or self._usual).get("ca_bundle", "")
-        return ca_bundle_of(self._given, os.path.expanduser(of_profile))
+        return ca_bundle_of(self._given, self._own_bundle(profile))
+
+    def preferring(self, profile: str) -> "Profiles":
+        """Return the same profiles, but with this one's `ca_bundle` before the variable, also towards STS."""
+        bundle = self._own_bundle(profile)
+        return Profiles({**self._given, "AWS_CA_BUNDLE": bundle}) if bundle else self
+
+    def _own_bundle(self, profile: str | None) -> str:
+        return os.path.expanduser(self._settings(profile or self._usual).get("ca_bundle", ""))
 
     def aws_urls(self, profile: str | None, region: str) -> tuple[str, str]:
         """Return the URLs of AWS's tables and streams that the user's settings ask for; empty for the usual ones.
@@ -214,8 +221,38 @@ class Profiles:
         """
         if profile:
             return self._of_profile(profile, region, is_aws=is_aws)
-        prefix = f"QUORATE_{side.upper()}_" if side else "AWS_"
-        if side and (found := self._of_variables(prefix)):
+        if (found := self._before_profiles(side, file, root_files)) is not None:
+            return found
+        if not is_aws:
+            return self._of_usual_profile(side, region)
+        try:
+            return self._of_profile(None, region, is_aws=True)
+        except StoreRefused as error:
+            raise StoreRefused(
+                f"no key for AWS: give {flag_of(side, 'profile')}, or set {_prefix_of(side)}ACCESS_KEY_ID and"
+                f" its secret ({error})"
+            ) from None
+
+    def signs_by_usual_profile(
+        self, side: str, file: Path | None, root_files: Sequence[str] | None
+    ) -> bool:
+        """Return whether `search` takes the usual profile for another address than AWS's, if no flag names one.
+
+        It asks no STS. Raises `BadKey` as `search` does.
+        """
+        with suppress(StoreRefused):
+            if self._before_profiles(side, file, root_files) is not None:
+                return False
+            if not self._leads_away_from_aws(self._usual, self.region(None) or DEFAULT_REGION):
+                key_of_profile(self._keys_file, self._usual)
+            return True
+        return False
+
+    def _before_profiles(
+        self, side: str, file: Path | None, root_files: Sequence[str] | None
+    ) -> Credentials | None:
+        """Return the first key that counts for more than the usual profile's."""
+        if side and (found := self._of_variables(_prefix_of(side))):
             return found
         if file is not None:
             return _of_file(file)
@@ -227,17 +264,7 @@ class Profiles:
                 raise
             if (found := root) is None:  # the cluster may be open
                 raise NoKey(f"no key was found: {error}") from None
-        if found is not None:
-            return found
-        if not is_aws:
-            return self._of_usual_profile(side, region)
-        try:
-            return self._of_profile(None, region, is_aws=True)
-        except StoreRefused as error:
-            raise StoreRefused(
-                f"no key for AWS: give {flag_of(side, 'profile')}, or set {prefix}ACCESS_KEY_ID and its"
-                f" secret ({error})"
-            ) from None
+        return found
 
     def _of_variables(self, prefix: str) -> Credentials | None:
         key = key_of_variables(self._given, prefix)
@@ -345,6 +372,10 @@ class Profiles:
     def _settings(self, name: str) -> dict[str, str]:
         headings = (f"profile {name}", f'profile "{name}"', *(["default"] * (name == "default")))
         return _section(self._config_file, *headings) | _section(self._keys_file, name)
+
+
+def _prefix_of(side: str) -> str:
+    return f"QUORATE_{side.upper()}_" if side else "AWS_"
 
 
 def _of_file(path: Path) -> Credentials:
