@@ -1,9 +1,16 @@
-"""Turns a table's description into the request that creates an equivalent table. Pure."""
+"""Turns a table's description into the request that creates an equivalent table, and compares two. Pure."""
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 Members: TypeAlias = dict[str, Any]
+
+_INDEX_KINDS: Final = {
+    "LocalSecondaryIndexes": "local",
+    "GlobalSecondaryIndexes": "global",
+    "VectorIndexes": "vector",
+}
+_CAPACITY: Final = ("ProvisionedThroughput", "OnDemandThroughput")
 
 
 def creation(table: Mapping[str, Any], name: str, *, is_on_demand: bool) -> Members:
@@ -38,8 +45,7 @@ def creation(table: Mapping[str, Any], name: str, *, is_on_demand: bool) -> Memb
     request["AttributeDefinitions"] = [
         each for each in table["AttributeDefinitions"] if each["AttributeName"] in used
     ]
-    table_class = (table.get("TableClassSummary") or {}).get("TableClass", "STANDARD")
-    if table_class != "STANDARD":
+    if (table_class := table_class_of(table)) != "STANDARD":
         request["TableClass"] = table_class
     return request
 
@@ -79,8 +85,49 @@ def stream_of(table: Mapping[str, Any]) -> str | None:
 
 def index_names(table: Mapping[str, Any]) -> list[str]:
     """The names of a table's indexes of all three kinds, without those that are being deleted."""
-    kinds = "LocalSecondaryIndexes", "GlobalSecondaryIndexes", "VectorIndexes"
-    return [each["IndexName"] for kind in kinds for each in _global_indexes(table, kind)]
+    return [each["IndexName"] for kind in _INDEX_KINDS for each in _global_indexes(table, kind)]
+
+
+def index_definitions(table: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+    """Return, by its name, all that `creation` says of each index but its capacity, as a text for each member.
+
+    Two indexes with the same texts serve the same requests. Orders without a meaning are left out.
+    """
+    request = creation(table, "", is_on_demand=True)
+    types = {
+        each["AttributeName"]: each["AttributeType"] for each in request["AttributeDefinitions"]
+    }
+
+    def text(member: str, value: Any) -> str:
+        if member == "KeySchema":  # the order counts among several attributes of one key
+            keys = sorted(value, key=lambda each: each["KeyType"])
+            return " + ".join(attribute(each, "KeyType") for each in keys)
+        if member == "SearchSchema":
+            return " + ".join(sorted(attribute(each, "SearchSchemaElementType") for each in value))
+        if member == "Projection":
+            names = sorted(value.get("NonKeyAttributes", ()))
+            return str(value.get("ProjectionType")) + f" {names}" * bool(names)
+        return str(value)
+
+    def attribute(element: Members, role: str) -> str:
+        name = element["AttributeName"]
+        return f"{name!r} {types.get(name)} {element.get(role)}"
+
+    return {
+        index["IndexName"]: {"kind": kind}
+        | {
+            member: text(member, value)
+            for member, value in index.items()
+            if member not in ("IndexName", *_CAPACITY)
+        }
+        for kinds, kind in _INDEX_KINDS.items()
+        for index in request.get(kinds, ())
+    }
+
+
+def table_class_of(table: Mapping[str, Any]) -> str:
+    """The class of a table."""
+    return str((table.get("TableClassSummary") or {}).get("TableClass", "STANDARD"))
 
 
 def left_behind(source: Mapping[str, Any], target: Mapping[str, Any]) -> list[str]:

@@ -24,6 +24,7 @@ from cli.connecting.aws_hosts import aws_region_of, proxy_for, streams_url_of
 from cli.connecting.credentials import Credentials
 from datamodel.signatures.signing import AccessKey, signer_of_posts
 from runtime.aws_domains import aws_url
+from runtime.objects.s3_service import S3Key
 from runtime.objects.store import StoreRefused
 
 AWS: Final = "aws"
@@ -38,6 +39,8 @@ _EXPIRED: Final = ("ExpiredTokenException", "ExpiredToken")
 _UNKNOWN_KEY: Final = "UnrecognizedClientException"
 _DENIALS: Final = (301, 302, 303, 307, 308, 401, 403, 407)
 """The statuses with which a proxy refuses a caller, or sends it to a page for signing in."""
+_WRONG_SIGNATURE: Final = "InvalidSignatureException"
+_NO_SECRET: Final = "asks whether signatures are checked"
 
 
 class Refused(CommandFailed):
@@ -152,6 +155,7 @@ class _Host:
     path: str
     transport: Transport
     has_answered: bool = False
+    checks_signatures: bool | None = None
 
 
 class Endpoint:
@@ -312,7 +316,7 @@ class Endpoint:
                 is_passing = self._outlasts_outages and self._host.has_answered
                 if isinstance(cause, ssl.SSLCertVerificationError) and not is_passing:
                     raise CommandFailed(
-                        f"{self.url}: {cause.verify_message}; see AWS_CA_BUNDLE"
+                        f"{self.url}: {cause.verify_message}; see AWS_CA_BUNDLE, or ca_bundle in its profile"
                     ) from error
                 if self._silence_s_max and isinstance(cause, TimeoutError):
                     raise CommandFailed(
@@ -339,7 +343,10 @@ class Endpoint:
                     ) from None
                 code, reason = f"HTTP {status}", "no reason given"
             refusal = Refused(self.url, operation, code, reason, data, status)
-            if code in (_UNKNOWN_KEY, "InvalidSignatureException"):
+            if code == _WRONG_SIGNATURE and "valid region" in reason:
+                advice = "name the server's region by its flag, or in the key's profile"
+                refusal.args = (f"{refusal} (signed for {self.region}: {advice})",)
+            elif code in (_UNKNOWN_KEY, _WRONG_SIGNATURE):
                 refusal.args = (f"{refusal} (key: {self.credentials.origin})",)
             if code in _EXPIRED or code == _UNKNOWN_KEY:
                 self._replace_key(key, refusal, pauses)
@@ -406,6 +413,63 @@ class Endpoint:
             if status == 200 and "region" in hello:
                 return hello
         return {}
+
+    def checks_signatures(self) -> bool | None:
+        """Return whether it refuses a ListTables without a signature, and one with a wrong secret.
+
+        None means that its answers do not show that. Raises `CommandFailed` or `Stopped` while nothing answers.
+        """
+        if self._host.checks_signatures is None:
+            self._host.checks_signatures = self._refuses_strangers()
+        return self._host.checks_signatures
+
+    def _refuses_strangers(self) -> bool | None:
+        request, headers = {"Limit": 1}, self._headers("ListTables")
+        body = msgspec.json.encode(request)
+
+        def answer_to(send: Callable[[], tuple[int, bytes]]) -> tuple[int, bytes]:
+            pauses = self.pauses()
+            while True:
+                try:
+                    status, data = send()
+                except StoreRefused as error:
+                    self._wait_for_key(pauses, f"no key for {self.url}: {error}")
+                    continue
+                except (OSError, UnicodeError) as error:
+                    self._wait_for_answer(pauses, error)
+                    continue
+                # An emulator may fail at a request that lacks the header.
+                if status == 500 or not status_passes(status):
+                    return status, data
+                pauses.wait(f"{self.url} refuses ListTables: HTTP {status}")
+
+        def sign_wrongly() -> tuple[int, bytes]:
+            # Some emulators refuse an id that they do not know, and never look at the signature.
+            key = self.key()
+            return self._send("ListTables", body, S3Key(key.key_id, _NO_SECRET, key.token), {})
+
+        unsigned, _ = answer_to(lambda: self._exchange(self._host.transport, headers, body))
+        if unsigned == 200:
+            return False
+        status, data = answer_to(sign_wrongly)
+        if status == 200:
+            return False
+        if is_failure(unsigned) or is_failure(status):
+            return None
+        with suppress(msgspec.MsgspecError, UnicodeError):
+            code, reason = error_of(data)
+            if code == _WRONG_SIGNATURE:
+                return True
+            if cause_of("ListTables", code, reason, status) in RETRIED:
+                return None
+        try:
+            # Any other refusal is one of the signature only if the right signature is served.
+            self.call("ListTables", request)
+        except Stopped:
+            raise
+        except CommandFailed:
+            return None
+        return True
 
     def account_id(self) -> str:
         """Return the key's account, as STS at this address says; empty if it refuses. Raises `CommandFailed`."""

@@ -2,7 +2,10 @@
 
 `copy`, `copy --follow` and `switch` all ask here, and differ only in when they ask for what. Each setting is either
 seen at the target, or waived with `--leave-out`, or a `Gap`. One that a side does not let the caller read is a gap
-too. An emulator that lacks the operation has no such setting.
+too. A server that lacks the operation has no such setting.
+
+What a server protects is asked of it. Where that stays unknown, the answer that risks no leak counts: a source is
+protected, and a target is not known to be.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -11,7 +14,13 @@ from functools import cached_property, partial
 from typing import Any, Final, NamedTuple
 
 from cli.base.failures import CommandFailed
-from cli.client.definitions import Members, creation, index_names, stream_of
+from cli.client.definitions import (
+    Members,
+    creation,
+    index_definitions,
+    stream_of,
+    table_class_of,
+)
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.passing_errors import Cause
 from cli.client.policies import denies_by_account, lacks_denial
@@ -44,6 +53,9 @@ RECOVERY_DAYS: Final = 35
 PAUSE: Final = "after a change of time to live, the next one is refused for up to an hour"
 _LACKING: Final = (*UNKNOWN_OPERATION, "HTTP 500", "ResourceNotFoundException")
 """How emulators answer an operation that they lack. moto has the last for the policy of any stream."""
+_UNKNOWN_OPERATION: Final = tuple(each for each in UNKNOWN_OPERATION if each != "InternalFailure")
+"""How a server that checks its callers says so. Its failures prove nothing."""
+_STREAMS_POLICY: Final = "its stream's resource policy"
 _OWN_TAGS: Final = "quorate:"
 """Begins the tags in which `quorate apply` keeps its record of one table."""
 
@@ -56,6 +68,8 @@ class Gap(NamedTuple):
         obstacle: Why the target cannot get it from this command; empty if it can.
         close: Gives it to the target. Raises `Refused`.
         is_paused: Whether the obstacle is only the pause between two changes of time to live.
+        is_sure: False if the obstacle is only that something is not known.
+        trial: Raises `Refused` if `close` would be refused, and changes nothing. None if no request can show that.
     """
 
     setting: Setting
@@ -63,6 +77,8 @@ class Gap(NamedTuple):
     obstacle: str = ""
     close: Callable[[], object] = lambda: None
     is_paused: bool = False
+    is_sure: bool = True
+    trial: Callable[[], object] | None = None
 
     def __str__(self) -> str:
         return f"{self.what} ({self.obstacle})"
@@ -75,9 +91,13 @@ class Gap(NamedTuple):
             return self._replace(obstacle=f"{PAUSE}: try again then", is_paused=True)
         return self._replace(obstacle=str(refusal))
 
+    def in_doubt(self, reason: str) -> "Gap":
+        """Return it with something that is not known as its obstacle."""
+        return self._replace(obstacle=f"it is not known whether {reason}", is_sure=False)
+
 
 class _Side:
-    """One endpoint, and what it does for all its tables."""
+    """One endpoint, and what it does for all its tables. None stands for what is not known."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
@@ -91,29 +111,43 @@ class _Side:
         return self._answer or {}
 
     @property
-    def is_unknown(self) -> bool:
-        """Whether it denies the question of what it is. Only a source then counts as protected."""
-        return self._answer is None
+    def is_foreign(self) -> bool:
+        """Whether it is neither AWS nor a Quorate that says so."""
+        return not (self.endpoint.is_aws or self._hello)
 
     @property
     def is_emulator(self) -> bool:
-        return not (self.endpoint.is_aws or self._hello or self.is_unknown)
+        """Whether it is another server that serves any caller. One that denies `Hello` may be a Quorate."""
+        return self.is_foreign and self._answer is not None and self.authenticates is False
 
-    @property
-    def authenticates(self) -> bool:
+    @cached_property
+    def authenticates(self) -> bool | None:
+        if self.is_foreign:
+            return self.endpoint.checks_signatures()
         return self.endpoint.is_aws or self._hello.get("mode") == "enforce"
 
     @property
-    def encrypts(self) -> bool:
-        return self.endpoint.is_aws or self._hello.get("encrypts") is True
+    def encrypts(self) -> bool | None:
+        return self._tells("encrypts")
 
     @property
-    def stores_plainly(self) -> bool:
-        return not (self.encrypts or self._hello.get("is_in_memory") is True)
+    def is_in_memory(self) -> bool:
+        return self._hello.get("is_in_memory") is True
+
+    @property
+    def has_backups(self) -> bool | None:
+        return self._tells("has_backups")
+
+    def _tells(self, ability: str) -> bool | None:
+        """Return whether it has something that AWS always has, and that no request of DynamoDB's API shows."""
+        told = self.endpoint.is_aws or self._hello.get(ability)
+        return told if isinstance(told, bool) else None
 
     def ask(self, operation: str, request: Members, client: Endpoint | None = None) -> Members:
         """Return the answer to a question; an empty one from an emulator that lacks the operation."""
-        lacking = _LACKING if self.is_emulator else ()
+        lacking: tuple[str, ...] = ()
+        if self.is_foreign:
+            lacking = _LACKING if self.is_emulator else _UNKNOWN_OPERATION
         try:
             return dict((client or self.endpoint).call(operation, request, permanent=lacking))
         except Refused as refusal:
@@ -197,20 +231,29 @@ class Protections:
             Setting.STREAM: self._stream,
             Setting.TIME_TO_LIVE: self._time_to_live,
             Setting.INDEXES: self._indexes,
+            Setting.TABLE_CLASS: self._table_class,
             Setting.REPLICAS: self._replicas,
             Setting.KINESIS: self._kinesis,
         }
 
-    def gaps(self, settings: Iterable[Setting]) -> list[Gap]:
-        """Return what the target lacks of these settings. Its table need not exist."""
-        table = described(self._source.endpoint, self._old)
-        there = describe(self._target.endpoint, self._new)
+    def gaps(
+        self, settings: Iterable[Setting], tables: tuple[Members, Members] | None = None
+    ) -> list[Gap]:
+        """Return what the target lacks of these settings. Its table need not exist.
+
+        `tables` are the descriptions of both, if the caller has just read them.
+        """
+        table, there = tables or (
+            described(self._source.endpoint, self._old),
+            describe(self._target.endpoint, self._new),
+        )
         gaps: list[Gap] = []
         for setting in (each for each in settings if each not in self._left_out):
             try:
                 gaps += self._finders[setting](table, there)
             except Refused as refusal:
-                gaps.append(Gap(setting, f"perhaps {setting.replace('-', ' ')}", str(refusal)))
+                what = f"perhaps {setting.replace('-', ' ')}"
+                gaps.append(Gap(setting, what, str(refusal)))
         return gaps
 
     def check(self, settings: Iterable[Setting]) -> list[Gap]:
@@ -218,6 +261,14 @@ class Protections:
         gaps = self.gaps(settings)
         self.refuse([each for each in gaps if each.obstacle])
         return gaps
+
+    def rehearse(self, settings: Collection[Setting]) -> None:
+        """Refuse a target unless it is known that `carry` can give it these settings. This changes nothing."""
+        gaps = self.gaps(settings)
+        if Setting.POLICIES not in self._left_out and self._awaits_streams_policy():
+            reason = "the target takes it: switch the target's stream on, and put it there"
+            gaps.append(Gap(Setting.POLICIES, _STREAMS_POLICY).in_doubt(reason))
+        self.refuse([tried for each in gaps if (tried := _tried(each)).obstacle])
 
     def create(self, table: Members, *, is_on_demand: bool) -> None:
         """Create the target like the described source, with its key and tags. Its policy needs its ARN."""
@@ -251,7 +302,7 @@ class Protections:
         """Raise `CommandFailed` if there are gaps, with all of them and their flags."""
         if gaps:
             raise CommandFailed(
-                f"{self._new} at {self._target.endpoint.url} would lack what {self._old} has:"
+                f"{self._new} at {self._target.endpoint.url} {lack(gaps)} what {self._old} has:"
                 f" {'; '.join(map(str, gaps))}. If it can do without, give {flags_for(gaps)}"
             )
 
@@ -275,33 +326,47 @@ class Protections:
         # The answer may be anything: dynalite's to TagResource is a string.
         return partial(self._target.endpoint.call, operation, request, object, awaits_table=True)
 
+    def _trying(self, operation: str, **members: Any) -> Callable[[], object]:
+        return partial(try_out, self._target.endpoint, operation, members)
+
     def _is_in_use(self, there: Members | None) -> bool:
         return bool(self._moves_items and there and has_items(self._target.endpoint, self._new))
 
-    def _with_doubts(self, reason: str) -> str:
-        """Return the reason for a gap, which may only be that a side does not say what it is."""
-        denies = "denies POST /console/api/Hello"
-        if self._target.is_unknown:
-            return f"the target {denies}, so it counts as unprotected"
-        if self._source.is_unknown:
-            return f"the source {denies}, so it counts as protected, and {reason}"
-        return reason
+    def _of_servers(
+        self, gap: Gap, verb: str, has: Callable[[_Side], bool | None], remedy: str
+    ) -> Iterable[Gap]:
+        """Yield the gap for a protection of whole servers, unless the source lacks it or the target has it."""
+        source, target = self._source, self._target
+        if not self._moves_items or source.endpoint.url == target.endpoint.url:
+            return
+        if has(source) is False or has(target):
+            return
+        if has(target) is None:
+            yield gap.in_doubt(f"{target.endpoint.url} {verb}")
+        elif has(source) is None:
+            yield gap.in_doubt(
+                f"{source.endpoint.url} {verb}, so it counts as protected, and {remedy}"
+            )
+        else:
+            yield gap._replace(obstacle=remedy)
 
     def _authentication(self, _table: Members, _there: Members | None) -> Iterable[Gap]:
-        may_have = self._source.authenticates or self._source.is_unknown
-        if self._moves_items and may_have and not self._target.authenticates:
-            reason = self._with_doubts(
-                "the target serves any caller: a Quorate needs --auth enforce"
-            )
-            yield Gap(Setting.AUTHENTICATION, "the check of signatures and policies", reason)
+        return self._of_servers(
+            Gap(Setting.AUTHENTICATION, "the check of signatures and policies"),
+            "checks signatures",
+            lambda side: side.authenticates,
+            "the target serves any caller: a Quorate needs --auth enforce",
+        )
 
     def _encryption(self, table: Members, there: Members | None) -> Iterable[Gap]:
-        may_have = self._source.encrypts or self._source.is_unknown
-        if self._moves_items and may_have and self._target.stores_plainly:
-            reason = self._with_doubts(
-                "the target does not say that it encrypts: a Quorate needs `quorate encryption on`"
+        # An emulator gives its items to anyone who asks, so nobody relies on its disk to hide them.
+        if not (self._source.is_emulator or self._target.is_in_memory):
+            yield from self._of_servers(
+                Gap(Setting.ENCRYPTION, "encryption at rest"),
+                "encrypts",
+                lambda side: side.encrypts,
+                "the target does not encrypt: a Quorate needs `quorate encryption on`",
             )
-            yield Gap(Setting.ENCRYPTION, "encryption at rest", reason)
         if not (wanted := self._wanted_key(table)):
             return
         gap, key_id = Gap(Setting.ENCRYPTION, "its KMS key"), wanted.get("KMSMasterKeyId")
@@ -339,7 +404,9 @@ class Protections:
             )
         elif lacking := {key: value for key, value in wanted.items() if key not in present}:
             request = {"ResourceArn": (there or {}).get("TableArn"), "Tags": tag_list(lacking)}
-            yield Gap(Setting.TAGS, "its tags", close=self._sending("TagResource", request))
+            trial = self._trying("TagResource", **request | {"Tags": []})
+            close = self._sending("TagResource", request)
+            yield Gap(Setting.TAGS, "its tags", close=close, trial=trial)
 
     def _policies(self, table: Members, there: Members | None) -> Iterable[Gap]:
         if wanted := self._source.policy(table.get("TableArn", "")):
@@ -354,8 +421,15 @@ class Protections:
         ):
             arns = table["LatestStreamArn"], there["LatestStreamArn"]
             if wanted := self._source.policy(arns[0]):
-                gap = Gap(Setting.POLICIES, "its stream's resource policy")
+                gap = Gap(Setting.POLICIES, _STREAMS_POLICY)
                 yield from self._policy(gap, wanted, arns, is_in_use=False)
+
+    def _awaits_streams_policy(self) -> bool:
+        """Return whether the source's stream has a policy, and the target no stream yet."""
+        table = described(self._source.endpoint, self._old)
+        if not stream_of(table) or stream_of(described(self._target.endpoint, self._new)):
+            return False
+        return bool((arn := table.get("LatestStreamArn")) and self._source.policy(arn))
 
     def _policy(
         self, gap: Gap, wanted: str, arns: tuple[str, str], *, is_in_use: bool
@@ -383,13 +457,28 @@ class Protections:
         if days and (there is None or self._target.recovery_days(there) < days):
             wish = {"PointInTimeRecoveryEnabled": True, "RecoveryPeriodInDays": days}
             change = self._change("UpdateContinuousBackups", PointInTimeRecoverySpecification=wish)
-            yield Gap(Setting.RECOVERY, f"point-in-time recovery for {days} days", close=change)
+            gap = Gap(Setting.RECOVERY, f"point-in-time recovery for {days} days", close=change)
+            if self._target.has_backups:
+                # AWS and Quorate refuse a period beside False, so this cannot switch anything off.
+                invalid = wish | {"PointInTimeRecoveryEnabled": False}
+                trial = self._trying(
+                    "UpdateContinuousBackups",
+                    TableName=self._new,
+                    PointInTimeRecoverySpecification=invalid,
+                )
+                gap = gap._replace(trial=trial)
+            elif self._target.has_backups is False:
+                gap = gap._replace(obstacle="the target cannot write to a backup store")
+            yield gap
 
     def _deletion_protection(self, table: Members, there: Members | None) -> Iterable[Gap]:
         member = "DeletionProtectionEnabled"
         if table.get(member) and not (there or {}).get(member):
             change = self._change("UpdateTable", DeletionProtectionEnabled=True)
-            yield Gap(Setting.DELETION_PROTECTION, "deletion protection", close=change)
+            # A server that does not show the member may accept it, and ignore it.
+            is_known = member in (there or {}) or not self._target.is_foreign
+            trial = self._trying("UpdateTable", TableName=self._new) if is_known else None
+            yield Gap(Setting.DELETION_PROTECTION, "deletion protection", close=change, trial=trial)
 
     def _stream(self, table: Members, there: Members | None) -> Iterable[Gap]:
         view, present = stream_of(table), stream_of(there or {})
@@ -397,7 +486,8 @@ class Protections:
             wish = {"StreamEnabled": True, "StreamViewType": view}
             change = self._change("UpdateTable", StreamSpecification=wish)
             obstacle = f"the target's has {present}" if present else ""
-            yield Gap(Setting.STREAM, f"the stream of {view}", obstacle, change)
+            trial = self._trying("UpdateTable", TableName=self._new)
+            yield Gap(Setting.STREAM, f"the stream of {view}", obstacle, change, trial=trial)
 
     def _time_to_live(self, _table: Members, there: Members | None) -> Iterable[Gap]:
         attribute = expiry_attribute(self._source.endpoint, self._old) or self.awaited_expiry
@@ -411,10 +501,23 @@ class Protections:
             yield Gap(Setting.TIME_TO_LIVE, f"time to live by {attribute}", close=change)
 
     def _indexes(self, table: Members, there: Members | None) -> Iterable[Gap]:
-        present = index_names(there or table)
-        for name in index_names(table):
-            if name not in present:
-                yield Gap(Setting.INDEXES, f"index {name}", "add it to the target yourself")
+        present = index_definitions(there or table)
+        for name, wanted in index_definitions(table).items():
+            gap = Gap(Setting.INDEXES, f"index {name}")
+            if (found := present.get(name)) is None:
+                yield gap._replace(obstacle="add it to the target yourself")
+            elif found != wanted:
+                differences = ", and ".join(
+                    f"{member} {found.get(member, 'unset')} instead of {wanted.get(member, 'unset')}"
+                    for member in wanted | found
+                    if found.get(member) != wanted.get(member)
+                )
+                yield gap._replace(obstacle=f"the target's has {differences}: replace it yourself")
+
+    def _table_class(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        if (wanted := table_class_of(table)) != table_class_of(there or table):
+            reason = "change the target's yourself"
+            yield Gap(Setting.TABLE_CLASS, f"the table class {wanted}", reason)
 
     def _replicas(self, table: Members, there: Members | None) -> Iterable[Gap]:
         if table.get("Replicas") and not (there or {}).get("Replicas"):
@@ -431,6 +534,33 @@ class Protections:
 def flags_for(gaps: Iterable[Gap]) -> str:
     """Return the flags that waive these gaps."""
     return " ".join(dict.fromkeys(f"--leave-out {each.setting}" for each in gaps))
+
+
+def lack(gaps: Iterable[Gap]) -> str:
+    """Return the verb for a target with these gaps."""
+    return "would lack" if any(each.is_sure for each in gaps) else "may lack"
+
+
+def try_out(endpoint: Endpoint, operation: str, request: Members) -> None:
+    """Send a request that is invalid or asks for nothing. Raises `Refused` for a denied or unknown operation."""
+    try:
+        endpoint.call(operation, request, object, permanent=_LACKING)
+    except Refused as refusal:
+        if refusal.code != "ValidationException" and refusal.cause is not Cause.TABLE_BUSY:
+            raise
+
+
+def _tried(gap: Gap) -> Gap:
+    """Return a gap with the obstacle that its trial shows, if any."""
+    if gap.obstacle:
+        return gap
+    if gap.trial is None:
+        return gap.in_doubt("the target takes it, and no dry run can ask: set it there yourself")
+    try:
+        gap.trial()
+    except Refused as refusal:
+        return gap.after(refusal)
+    return gap
 
 
 def _has_key(table: Members | None) -> bool:

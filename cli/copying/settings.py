@@ -19,6 +19,7 @@ class Setting(StrEnum):
     STREAM = "stream"
     TIME_TO_LIVE = "time-to-live"
     INDEXES = "indexes"
+    TABLE_CLASS = "table-class"
     REPLICAS = "replicas"
     KINESIS = "kinesis"
 

@@ -4,6 +4,7 @@ The source is called the old side here, and the target the new side. The way bac
 
     procedure.py     the steps, their order, and what a failure in each leaves behind; read it first
     rehearsal.py     what is tried and compared while the writers still run
+    sameness.py      compares the tables' definitions and settings, up to the commit
     pause.py         what is waited for and checked while the writers are stopped
     journal.py       what the switch notes about its steps, and where a second run goes on (pure)
     quiet.py         decides whether the writers have stopped (pure)

@@ -10,6 +10,7 @@ from cli.client.replicator_state import Key, StateTable
 from cli.client.scanning import in_parallel
 from cli.copying.comparing import comparison, results
 from cli.copying.following.changes import value_of
+from cli.copying.switching import sameness
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair, read_row
 from cli.copying.switching.quiet import Quiet
@@ -112,6 +113,8 @@ class Pause:
         Raises:
             CommandFailed: That cannot be shown in time, or is not so.
         """
+        # Its several requests overlap with the time for which the old side must be quiet.
+        self._check(sameness.check_settings)
         self._await(self._is_quiet, self._why_not_quiet)
         compared = {pair: pair.row.state.last_keys for pair in self._pairs}
         counts = self._for_all(
@@ -128,6 +131,10 @@ class Pause:
             )
             self._for_all(lambda pair: self._compare_written_at_new(pair, compared[pair]))
         self._end_replicators()
+        self._check(sameness.check_definitions)
+
+    def _check(self, check: Callable[[Endpoint, Endpoint, Pair, Options], None]) -> None:
+        self._for_all(lambda pair: check(self._old, self._new, pair, self._options))
 
     def _for_all(self, work: Callable[[Pair], _T]) -> list[_T]:
         return for_all(self._pairs, work, self._new)

@@ -39,7 +39,7 @@ from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.settings import Setting
-from cli.copying.switching import journal, late_writes, rehearsal, settings, stray_writes
+from cli.copying.switching import journal, late_writes, rehearsal, sameness, settings, stray_writes
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
 from cli.copying.switching.options import Options
@@ -141,16 +141,20 @@ class Switch:
 
     def preview(self) -> None:
         """Do the checks and the first comparison, and change nothing. Raises `CommandFailed`."""
-        if self._inspect() is not None:
+        reached = self._inspect()
+        if reached is None:
+            self.written = Written.OLD
+        if reached is None or reached.step is Step.BEGUN:
+            for pair in self._pairs:
+                rehearsal.check(self._old, self._new, pair, self._options, self._sayer(pair))
+                rehearsal.try_changes(self._old, self._new, pair, self._options)
+        if reached is not None:
             self._say(
                 "A switch of these tables has been begun. Without --dry-run, the command goes on with it."
             )
             return
-        self.written = Written.OLD
-        for step in (rehearsal.check, rehearsal.compare_first):
-            for pair in self._pairs:
-                step(self._old, self._new, pair, self._options, self._sayer(pair))
-        self._say("A dry run cannot prove that the new side takes the settings that it will get.")
+        for pair in self._pairs:
+            rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
         self._say(
             f"Nothing was changed. Without --dry-run, the clients would move to {self._new.url}."
         )
@@ -299,6 +303,8 @@ class Switch:
             rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
         self._wait_out_unanswered()  # a comparison of all items can take hours
         for pair in self._pairs:
+            sameness.check_definitions(self._old, self._new, pair, self._options)
+        for pair in self._pairs:
             # Before the clients come, or the old table could still replace what they write.
             remove_mark(self._new, pair.new_table)
         self._has_claimed = True
@@ -387,6 +393,8 @@ class Switch:
         awaited = {}
         for pair, lacking in gaps:
             pair.protections.refuse([each for each in lacking if not each.is_paused])
+            # A change may have come between the pause's last look and the commit.
+            pair.protections.check(sameness.DEFINITION)
             if lacking:
                 awaited[pair.new_name] = expiry_attribute(self._old, pair.old_name)
             if self.has_way_back:

@@ -8,17 +8,18 @@ from collections.abc import Callable
 from typing import Final
 
 from cli.base.failures import CommandFailed
+from cli.client.definitions import stream_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
 from cli.client.replicator_state import Phase
 from cli.client.staging import is_masked
-from cli.client.tables import ITEMS_STATE_TABLE, describe, expiry_attribute
+from cli.client.tables import ITEMS_STATE_TABLE, STATE_TABLE, describe, expiry_attribute
 from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
-from cli.copying.protections import GUARDS, PAUSE, Protections, flags_for
+from cli.copying.protections import GUARDS, PAUSE, Protections, flags_for, lack, try_out
 from cli.copying.settings import Setting
-from cli.copying.switching import journal, settings
+from cli.copying.switching import journal, sameness, settings
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import UNANSWERED, Pair
 from cli.items.jobs import JobTable
@@ -31,6 +32,13 @@ SAMPLE_ITEMS_MIN: Final = 100
 SAMPLE_S: Final = 10
 """A table with little capacity gets a sample that takes about this long."""
 _DENIED: Final = "AccessDeniedException"
+_NO_TABLE: Final = {
+    "TableName": STATE_TABLE,
+    "KeySchema": [{"AttributeName": "undefined", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "unused", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
+"""A CreateTable that is invalid, since its key has no type."""
 
 
 def check(
@@ -41,7 +49,7 @@ def check(
         raise CommandFailed(
             f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
         )
-    settings.check_usable(pair.new_table, new.url)
+    sameness.check_definitions(old, new, pair, options)
     # A switch back may come while the earlier switch still waits to turn on time to live.
     row = row_if_allowed(old, pair.old_table)
     awaited = journal.awaited_expiry(pair.old_name, row.note if row else "")
@@ -56,9 +64,7 @@ def check(
             f"will get time to live after the commit. No check can prove that it is taken at once: {PAUSE}."
             " The switch then keeps trying, and nothing expires meanwhile"
         )
-    # The old table may have its stream only for the replicator's sake.
-    streams = [Setting.STREAM] if pair.row.state.held_back.stream else []
-    if gaps := pair.protections.check([*settings.BEFORE_PAUSE, *streams]):
+    if gaps := pair.protections.check([*settings.BEFORE_PAUSE, *sameness.own_stream(pair)]):
         say(f"will get before the pause: {', '.join(each.what for each in gaps)}")
     settings.check_may_read(old, pair.old_table)
     settings.check_may_read(new, pair.new_table)
@@ -71,6 +77,23 @@ def check(
         _check_way_back(old, new, pair, options)
     _check_jobs(old, pair.old_name, say)
     say(f"not carried over: {settings.UNSEEN}")
+
+
+def try_changes(old: Endpoint, new: Endpoint, pair: Pair, options: Options) -> None:
+    """For a dry run, show that the changes which a switch makes before the pause would be taken."""
+    pair.protections.rehearse([*settings.BEFORE_PAUSE, *sameness.own_stream(pair)])
+    if options.is_one_way:
+        return
+    if stream_of(pair.new_table):
+        if arn := pair.new_table.get("LatestStreamArn"):
+            _check_may_watch(Stream(new, arn))
+    else:
+        try_out(new, "UpdateTable", {"TableName": pair.new_name})
+    try:
+        if describe(old, STATE_TABLE) is None and (old.is_aws or old.checks_signatures()):
+            try_out(old, "CreateTable", _NO_TABLE)
+    except Refused as refusal:
+        raise no_way_back(refusal) from None
 
 
 def no_way_back(refusal: Refused) -> CommandFailed:
@@ -89,8 +112,8 @@ def _check_way_back(old: Endpoint, new: Endpoint, pair: Pair, options: Options) 
     gaps = back.gaps(each for each in GUARDS if each is not Setting.TAGS)
     if gaps := [each for each in gaps if each.obstacle]:
         raise CommandFailed(
-            f"following back would copy new items to {old.url}, which lacks what the new side has:"
-            f" {', '.join(each.what for each in gaps)}. Give --one-way, or accept that with {flags_for(gaps)}"
+            f"following back would copy new items to {old.url}, which {lack(gaps)} what the new side has:"
+            f" {'; '.join(map(str, gaps))}. Give --one-way, or accept that with {flags_for(gaps)}"
         )
 
 

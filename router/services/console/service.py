@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
+from catalog.backups.jobs import why_no_archives
 from catalog.identities.console_sessions import sign_out
 from datamodel.errors import (
     DynamoDBError,
@@ -27,12 +28,14 @@ async def _hello(_request: None, call: ServiceCall) -> dict[str, Any]:
         raise ServiceUnavailableError("The router has not reached the cluster yet.")
     # The clock of `quorate local` can be ahead of its machine's.
     skipped_s = round(services.wall_clock() - call.context.signed_request(b"").received_at)
+    nodes = services.catalog.view.current_nodes()
     return {
         "region": services.region,
         "mode": services.access.mode.value,
         "skipped_s": skipped_s,
         "encrypts": is_encrypting(services.catalog.view),
         "is_in_memory": services.is_in_memory,
+        "has_backups": not (why_no_archives(nodes) or services.backup_hold()),
     }
 
 

@@ -317,15 +317,24 @@ def test_a_source_that_denies_the_question_counts_as_protected(sides, proxy_of, 
     assert "give --leave-out authentication --leave-out encryption" in said
     assert sides.bare.client().list_tables()["TableNames"] == []
     assert main([*copy, proxy_of(sides.new.endpoint, status)]) == 1
-    assert "so it counts as unprotected" in capsys.readouterr().err
+    assert "encryption at rest (it is not known whether" in capsys.readouterr().err
     assert main([*copy, sides.new.endpoint]) == 0
 
 
 @pytest.mark.parametrize("status", [400, 404])
-def test_a_source_that_lacks_the_question_is_an_emulator(sides, proxy_of, status):
+def test_a_source_that_lacks_the_question_is_an_emulator_only_if_it_serves_anyone(
+    sides, proxy_of, capsys, status
+):
     sides.create()
     source = proxy_of(sides.old.endpoint, status)
-    assert main(["copy", "--from", source, "--to", sides.bare.endpoint]) == 0
+    assert main(["copy", "--from", source, "--to", sides.bare.endpoint]) == 1
+    said = capsys.readouterr().err
+    assert "policies (the target serves any caller" in said
+    assert f"it is not known whether {source} encrypts, so it counts as protected" in said
+    assert sides.bare.client().list_tables()["TableNames"] == []
+    sides.create(sides.bare)
+    source = proxy_of(sides.bare.endpoint, status)
+    assert main(["copy", "--from", source, "--to", sides.bare.endpoint, "orders=copied"]) == 0
 
 
 def test_an_emulator_without_tags_is_refreshed_only_by_its_id(tables, proxy_of):
