@@ -21,7 +21,7 @@ from cli.base.failures import CommandFailed
 from cli.client.choosing import announce_writes, endpoint_of
 from cli.connecting.credentials import Profiles, key_for_exports, variables_of
 from cli.connecting.sdk_chain import SdkChain
-from datamodel.errors import UnrecognizedClientError
+from datamodel.errors import InvalidSignatureError, UnrecognizedClientError
 from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 from tests.support.awkward_source.serving import behind_proxy, loopback_only, serving
@@ -476,3 +476,68 @@ def test_only_aws_is_reached_through_the_proxy_and_with_the_profiles_authority(
                 assert [signer(aws, endpoint) for _ in range(3)] == ["AKIAPLAIN"] * 3
                 endpoint.streams().call("DescribeStream", {"StreamArn": arn})
         assert tunnels == [(f"{host}:443", "Basic bWU6cEBzcw==") for host in (USUAL, USUAL, LINK)]
+
+
+@pytest.mark.parametrize(
+    ("flag", "variables", "expected"),
+    [
+        ("old", {}, ("AKIAOLD", "eu-west-3", "old")),
+        ("old", {"AWS_PROFILE": "new"}, ("AKIAOLD", "eu-west-3", "old")),
+        (
+            "old",
+            {"AWS_REGION": "eu-north-1", "AWS_CA_BUNDLE": "new"},
+            ("AKIAOLD", "eu-west-3", "old"),
+        ),
+        (
+            "plain",
+            {"AWS_REGION": "eu-north-1", "AWS_CA_BUNDLE": "new"},
+            ("AKIAPLAIN", "eu-north-1", "new"),
+        ),
+        ("plain", {"AWS_PROFILE": "new"}, ("AKIAPLAIN", "us-east-1", "")),
+        (None, {"AWS_PROFILE": "old"}, ("AKIAOLD", "eu-west-3", "old")),
+        (None, {}, ("AKIADEFAULT", "ap-south-1", "default")),
+        (
+            None,
+            {"AWS_REGION": "eu-north-1", "AWS_CA_BUNDLE": "new"},
+            ("AKIADEFAULT", "eu-north-1", "new"),
+        ),
+        # A profile that gives no key may be meant for the other side.
+        (None, {"AWS_PROFILE": "keyless"}, ("test", "us-east-1", "")),
+        (
+            None,
+            {"QUORATE_FROM_ACCESS_KEY_ID": "AKIAFROM", "QUORATE_FROM_SECRET_ACCESS_KEY": "secret"},
+            ("AKIAFROM", "us-east-1", ""),
+        ),
+    ],
+)
+@pytest.mark.usefixtures("without_sdk")
+def test_a_url_gets_key_region_and_authority_from_one_profile(aws, home, flag, variables, expected):
+    write_keys(home, default="AKIADEFAULT", old="AKIAOLD", new="AKIANEW", plain="AKIAPLAIN")
+    regions = {
+        "default": "ap-south-1",
+        "old": "eu-west-3",
+        "new": "us-west-1",
+        "keyless": "us-west-2",
+    }
+    (home / ".aws/config").write_text(
+        "".join(
+            f"[profile {name}]\nregion = {region}\nca_bundle = {name}\n"
+            for name, region in regions.items()
+        )
+    )
+    given = {"HOME": str(home), **variables}
+    with (
+        serving(aws) as url,
+        closing(endpoint_of("from", url, None, flag, given, threading.Event())) as endpoint,
+    ):
+        assert (signer(aws, endpoint), endpoint.region, endpoint.ca_bundle) == expected
+
+
+def test_a_signature_for_another_region_is_not_blamed_on_the_key(aws):
+    aws.refuse(
+        "ListTables", InvalidSignatureError("Credential should be scoped to a valid region.")
+    )
+    with pytest.raises(
+        CommandFailed, match=r"region\. \(signed for us-east-1: name the server's region"
+    ):
+        signer(aws, aws.endpoint())

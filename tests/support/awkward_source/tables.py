@@ -140,6 +140,8 @@ class Table:
         }
         if definition.get("BillingMode") == "PAY_PER_REQUEST":
             table["BillingModeSummary"] = {"BillingMode": "PAY_PER_REQUEST"}
+        if "TableClassSummary" in definition:
+            table["TableClassSummary"] = definition["TableClassSummary"]
         for kind in filter(definition.get, _INDEXES):
             status = {} if kind == "LocalSecondaryIndexes" else {"IndexStatus": "ACTIVE"}
             table[kind] = [index | status for index in definition[kind]]

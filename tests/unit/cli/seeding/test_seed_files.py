@@ -1,11 +1,15 @@
 """Which files a seed takes, how it reads their items, and what it says of the others."""
 
+import io
 import json
 import re
 import shutil
+from unittest import mock
 
 import pytest
 
+from cli.base.failures import CommandFailed
+from cli.client import exports
 from cli.templates.errors import SeedError
 from tests.unit.cli.seeding.seeds import (
     KEYS,
@@ -253,3 +257,18 @@ def test_an_unknown_member_deep_in_a_request_is_named(tmp_path):
         f"{file}:1 SSESpecification: SSEEnabled is unknown",
         f"{file}:1 Tags[0]: Valeu is unknown",
     ]
+
+
+def test_dynamodb_json_that_is_called_ion_is_refused_by_its_cause(tmp_path):
+    write(tmp_path / "file" / "items.ion", json.dumps({"Item": A}))
+    with pytest.raises(SeedError, match=r"is DynamoDB JSON, not Ion: .* name a seed's file \.json"):
+        read(tmp_path / "file", exists=bool)
+    folder = tmp_path / "AWSDynamoDB"
+    for lines, times in (([{"Item": A}], {}), ([{"Keys": A}], {"since": 1})):
+        write_export(folder / "1", ['{Item:{pk:"a"}}'], at=1, output_format="ION")
+        write_export(folder / "2", lines, at=2, output_format="ION", **times)
+        with pytest.raises(SeedError, match="is DynamoDB JSON, not Ion"):
+            items(read(folder, exists=bool))
+    data = io.BytesIO(gzip.compress(json.dumps({"Item": A}).encode()))
+    with pytest.raises(CommandFailed, match="is DynamoDB JSON, not Ion: set outputFormat"):
+        list(exports.items(data, mock.Mock(key="f.ion.gz", item_count=1), "ION"))

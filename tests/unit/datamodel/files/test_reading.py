@@ -439,3 +439,12 @@ def test_damaged_objects_give_faults_and_never_raise():
             batches = ObjectReader(layout).feed(bytes(data), True)
             faults += any(type(entry) is Fault for batch in batches for entry in batch)
         assert faults > 30
+
+
+def test_dynamodb_json_that_is_called_ion_is_refused_by_its_cause():
+    faults = read("".join(text + "\n" for text in TEXTS[1:]).encode(), ION)
+    assert [each.reason[:68] for each in faults] == [
+        "The record is DynamoDB JSON, not Ion: give InputFormat DYNAMODB_JSON"
+    ] * 2
+    typed = {"M": {"S": {"S": "x"}}}
+    assert items(b'{"Item": {"m": {"S": "x"}, "pk": "a"}}', ION) == [{"m": typed, "pk": {"S": "a"}}]
