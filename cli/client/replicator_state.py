@@ -100,6 +100,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
         lag_s: How long ago `current_at` was.
         is_ready: Whether the replay has passed the end of the load, and the lag is small.
         shards: The shards that are being read.
+        skipped: The number of `State.skipped_keys`.
     """
 
     phase: Phase = Phase.LOADING
@@ -113,6 +114,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     lag_s: float = 0.0
     is_ready: bool = False
     shards: int = 0
+    skipped: int = 0
 
 
 class Segment(msgspec.Struct, frozen=True):
@@ -185,6 +187,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         last_keys: The keys that were changed last before that drain, the newest last.
         suspect_keys: None if the replicator's release stores none.
         held_indexes: The indexes that the target does without for a while; see `copying/left_out.py`.
+        skipped_keys: The keys of items that a side refuses; see `following/skipped.py`.
         failure: Why the last replicator stopped, if it failed.
     """
 
@@ -203,6 +206,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     last_keys: list[Key] = []
     suspect_keys: SuspectKeys | None = msgspec.field(default=None, name="doubts")
     held_indexes: dict[str, dict[str, Any]] = {}
+    skipped_keys: list[Key] = []
     failure: str = ""
 
 

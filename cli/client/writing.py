@@ -41,7 +41,7 @@ class _Answer(msgspec.Struct, rename="pascal"):
 
 
 def is_of_an_item(refusal: Refused) -> bool:
-    """Whether a write was refused for what its item holds, so that other items may still be taken."""
+    """Whether a request was refused for what its item or key holds, so that others may still be taken."""
     # A table whose key cannot be used refuses with ValidationException too, but no item is to blame.
     return refusal.code in _OF_AN_ITEM and not refusal.reason.startswith("KMS ")
 
@@ -135,14 +135,17 @@ class Writer:
         if self._progress is not None:
             self._progress.clear()
 
-    def write(self, batch: list[msgspec.Raw]) -> None:
-        """Return when each request is done or refused. Raises `CommandFailed` or `Stopped`."""
+    def write(self, batch: list[msgspec.Raw]) -> dict[str, str]:
+        """Write until each request is done or refused, and return the reasons by the refused keys, as JSON.
+
+        Raises `CommandFailed` or `Stopped`.
+        """
         self._pace.take(len(batch))
-        self._write(batch)
+        return self._write(batch)
 
     def write_all(self, requests: Iterable[msgspec.Raw], parallel: int) -> None:
         """Write requests with distinct keys, `parallel` batches at a time. Raises as `write` does."""
-        under_way: deque[Future[None]] = deque()
+        under_way: deque[Future[dict[str, str]]] = deque()
         with closing(self), ThreadPoolExecutor(parallel) as pool:
             try:
                 for batch in batches(requests):
@@ -155,7 +158,7 @@ class Writer:
                 self._target.stop.set()
                 raise
 
-    def _write(self, batch: list[msgspec.Raw]) -> None:
+    def _write(self, batch: list[msgspec.Raw]) -> dict[str, str]:
         pauses, remedies = self._target.pauses(), 0
         while batch:
             try:
@@ -170,9 +173,10 @@ class Writer:
                 if not is_of_an_item(refusal):
                     raise
                 if len(batch) > 1:
+                    refused: dict[str, str] = {}
                     for request in batch:  # the error does not say which
-                        self._write([request])
-                    return
+                        refused |= self._write([request])
+                    return refused
                 remedy = self._remedy(batch[0]) if remedies < REMEDIES_MAX else Remedy.NONE
                 if remedy is Remedy.AGAIN:
                     remedies += 1
@@ -180,9 +184,10 @@ class Writer:
                     continue
                 if remedy is Remedy.IS_THERE:
                     self._note_written(1)
-                else:
-                    self._note_refusal(batch[0], refusal.reason)
-                return
+                    return {}
+                key = key_of_request(batch[0], self._keys)
+                self._note_refusal(key, refusal.reason)
+                return {key: refusal.reason}
             left = [each for part in (answer.unprocessed_items or {}).values() for each in part]
             if answer.quorate_outcome_unknown:
                 self._on_doubt(left)
@@ -192,6 +197,7 @@ class Writer:
             if left:
                 pauses.wait(f"{self._target.url} leaves all writes to {self._table} unprocessed")
             batch = left
+        return {}
 
     def _note_written(self, items: int) -> None:
         with self._lock:
@@ -199,8 +205,7 @@ class Writer:
             if self._progress is not None:
                 self._progress.show(f"{self._table}: {self.written} items so far")
 
-    def _note_refusal(self, request: msgspec.Raw, reason: str) -> None:
-        key = key_of_request(request, self._keys)
+    def _note_refusal(self, key: str, reason: str) -> None:
         if self._on_refusal is not None:
             self._on_refusal(key, reason)
         with self._lock:

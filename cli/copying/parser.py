@@ -16,7 +16,7 @@ from cli.client.flags import (
     add_transform,
     add_write_to_follower,
 )
-from cli.copying.settings import add_ignore_late_writes, add_leave_out
+from cli.copying.settings import add_ignore_late_writes, add_leave_out, add_skip_refused
 from runtime.settings.flags import selecting, typed_only, whole_number, whole_seconds
 
 _NUMBERS = (
@@ -204,6 +204,7 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
         "let --since follow into an empty table, which then lacks all older items",
     )
     add_ignore_late_writes(group)
+    add_skip_refused(group)
     group.add_argument(
         "--metrics",
         metavar="[HOST:]PORT",
@@ -236,6 +237,7 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
         "--plan",
         "--since",
         "--ignore-late-writes",
+        "--skip-refused",
         "--metrics",
         *numbers,
     ):

@@ -3,7 +3,7 @@
 import argparse
 import json
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, fields
 from functools import partial
@@ -15,7 +15,7 @@ from cli.base.failures import CommandFailed
 from cli.base.messages import tell
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.base.times import check_zone
-from cli.client.choosing import announce_writes, open_side, variables_for_exports
+from cli.client.choosing import announce_writes, open_side, open_sides, variables_for_exports
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.tables import has_items, name_pairs
@@ -70,6 +70,8 @@ class _Command:
         flags, out, err, stop = self.flags, self.out, self.err, threading.Event()
         flags.dry_run = flags.dry_run or flags.plan
         wishes = Wishes(**{each.name: getattr(flags, each.name) for each in fields(Wishes)})
+        if flags.follow:
+            return self._follow(stack)
         target = stack.enter_context(open_side("to", flags, self.environment, stop, err))
         if not flags.dry_run:
             announce_writes(target, flags, err)
@@ -86,11 +88,7 @@ class _Command:
             self.outcomes = [increments.outcome]
             return code
         source = stack.enter_context(open_side("from", flags, self.environment, stop, err))
-        names = name_pairs(source, flags.tables)
-        if len({new for _, new in names}) < len(names):
-            raise CommandFailed("two tables would get the same name")
-        if flags.follow:
-            return self._follow(source, target, names)
+        names = self._names(source)
         # All tables are checked before any is created.
         transform = None if flags.transform is None else Transform(flags.transform)
         copies = [TableCopy(source, target, each, wishes, err, transform) for each in names]
@@ -104,12 +102,28 @@ class _Command:
         codes = [each.run(out, err) for each in copies]
         return 1 if 1 in codes else max(codes)
 
-    def _follow(self, source: Endpoint, target: Endpoint, names: Sequence[tuple[str, str]]) -> int:
+    def _names(self, source: Endpoint) -> list[tuple[str, str]]:
+        names = name_pairs(source, self.flags.tables)
+        if len({new for _, new in names}) < len(names):
+            raise CommandFailed("two tables would get the same name")
+        return names
+
+    def _follow(self, stack: ExitStack) -> int:
         from cli.copying.following.options import options_of  # likewise
         from cli.copying.following.running import follow, forget
+        from cli.copying.following.starting import answering_sides
         from cli.copying.switching.stray_writes import StrayWrites
 
         flags, options = self.flags, options_of(self.flags)
+        opening = partial(open_sides, flags, self.environment, self.err)
+        if flags.dry_run or flags.forget:
+            source, target = stack.enter_context(opening())
+        else:
+            sides = answering_sides(opening, flags.tables, partial(tell, self.err))
+            source, target = (each.outlasting_outages() for each in stack.enter_context(sides))
+        if not flags.dry_run:
+            announce_writes(target, flags, self.err)
+        names = self._names(source)
         self.outcomes = [{"table": new} for _, new in names]
         if flags.forget:
             forget(target, [new for _, new in names], options, self.out)

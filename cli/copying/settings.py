@@ -1,4 +1,4 @@
-"""The kinds of things that a table has beside its items, and two waivers that `copy` and `switch` share."""
+"""The kinds of things that a table has beside its items, and the waivers that `copy` and `switch` share."""
 
 import argparse
 from enum import StrEnum
@@ -35,6 +35,15 @@ def add_leave_out(parser: argparse.ArgumentParser) -> None:
             metavar="SETTING",
             help=f"accept a target without this setting of the source: {', '.join(Setting)}; can be repeated",
         )
+    )
+
+
+def add_skip_refused(parser: argparse._ActionsContainer) -> None:
+    """Add `--skip-refused`."""
+    add_consent(
+        parser,
+        "--skip-refused",
+        "follow past items that a side refuses, and list their keys; a switch is refused while any is listed",
     )
 
 

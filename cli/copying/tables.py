@@ -423,7 +423,7 @@ class TableCopy:
     def _read(
         self,
         items_of: Callable[[Page], Iterable[bytes]],
-        write: Callable[[list[msgspec.Raw]], None],
+        write: Callable[[list[msgspec.Raw]], object],
     ) -> None:
         scan = self._scan()
 

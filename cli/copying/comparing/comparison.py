@@ -157,7 +157,10 @@ class Comparison:
         return sums[Side.SOURCE].value == sums[Side.TARGET].value
 
     def of_sample(self, items: int) -> Result:
-        """Compare about `items` items of the source with the target, and as many of the target with the source."""
+        """Compare about `items` items of the source with the target, and as many of the target with the source.
+
+        The keys that a replicator has skipped are always among them.
+        """
         parallel, uniform = self._options.parallel, self._timing.uniform
         item_count = max(each.description.get("ItemCount") or 0 for each in self._tables)
         count = sampling.segment_count(item_count, items, uniform)
@@ -176,13 +179,17 @@ class Comparison:
 
             self.result.is_sample = True
             in_parallel(scan, [*Side] * parallel, 2 * parallel, self._endpoints)
+            self._suspect(digests, self._replicators.skipped_keys())
             return self._conclude(digests)
 
     def of_keys(self, keys: Iterable[Members]) -> Result:
         """Compare the items with these keys, which are in DynamoDB's JSON and may be repeated."""
         with self._begin() as digests:
-            digests.add((Side.SOURCE, self._source.key_of(key), UNKNOWN) for key in keys)
+            self._suspect(digests, keys)
             return self._conclude(digests)
+
+    def _suspect(self, digests: Digests, keys: Iterable[Members]) -> None:
+        digests.add((Side.SOURCE, self._source.key_of(key), UNKNOWN) for key in keys)
 
     def _scan_both(self, scan: Callable[[tuple[Side, int]], None]) -> None:
         tasks = [(side, segment) for segment in range(self._options.parallel) for side in Side]
@@ -244,6 +251,7 @@ class Comparison:
     def _settle(self, keys: Sequence[bytes], digests: Digests) -> None:
         """Examine a group of suspects, repair them if that is wanted, and add them to the result."""
         kinds = self._examiner.examine(keys)
+        self._check_refused(keys, digests)
         self._examined += len(keys)
         self.result.counts.update(kinds.values())
         findings = self._name(kinds)
@@ -262,6 +270,19 @@ class Comparison:
             if key in findings:
                 findings[key].is_repaired = is_repaired
                 findings[key].refusal = "" if is_repaired else refusals.get(key, "")
+
+    def _check_refused(self, keys: Sequence[bytes], digests: Digests) -> None:
+        """Raise if a side refuses to read a key that it may well have: its scan had it, or both sides refuse."""
+        if not any(key in table.refused for table in self._tables for key in keys):
+            return
+        for pair in digests.pairs():
+            is_refused_by_both = all(pair.key in table.refused for table in self._tables)
+            for table, digest in zip(self._tables, (pair.source, pair.target), strict=True):
+                if pair.key in table.refused and (digest or is_refused_by_both):
+                    raise CommandFailed(
+                        f"{table.endpoint.url} refuses to read the item {pair.key.decode()} of {table.name}:"
+                        f" {table.refused[pair.key]}"
+                    )
 
     def _demand_consent(self, digests: Digests) -> None:
         """Only a replicator proves which side is the copy, and not even that its further items are worthless."""

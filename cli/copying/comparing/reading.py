@@ -7,10 +7,11 @@ import msgspec
 
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, keys_of
-from cli.client.endpoints import Endpoint
+from cli.client.endpoints import Endpoint, Refused
 from cli.client.pacing import SAVED_UNITS, Pace, default_units, read_units_of
 from cli.client.scanning import Scan
 from cli.client.tables import describe
+from cli.client.writing import is_of_an_item
 from cli.copying.comparing.canonical import NoItem, canonical_item, key_of, quick_digest
 from datamodel.items.items import Item
 
@@ -38,6 +39,7 @@ class Table:
         description: What DescribeTable said at the start.
         keys: The types of the key attributes by their names.
         default_units: The read units a second that `is_sparing` has chosen; None if it has not.
+        refused: The endpoint's reasons by the keys that it has refused to read.
     """
 
     def __init__(
@@ -61,6 +63,7 @@ class Table:
         self.pace = Pace(endpoint, rate, read_units, SAVED_UNITS if self.default_units else 0)
         self.description = description
         self.keys = keys_of(description)
+        self.refused: dict[bytes, str] = {}
         self._key_names = list(self.keys)
 
     def scan(
@@ -81,11 +84,25 @@ class Table:
             yield page.items
 
     def get(self, keys: Sequence[bytes]) -> Iterator[tuple[bytes, Item, int]]:
-        """Yield key, item and read units for each of up to `BATCH_KEYS` distinct keys that has an item."""
-        left, pauses = list(map(msgspec.Raw, keys)), self.endpoint.pauses()
+        """Yield key, item and read units for each of up to `BATCH_KEYS` distinct keys that has an item.
+
+        Servers differ in what they take for a key, and one that is refused has no item.
+        """
+        left = [msgspec.Raw(key) for key in keys if key not in self.refused]
+        pauses = self.endpoint.pauses()
         while left:
             request = {"RequestItems": {self.name: {"Keys": left, "ConsistentRead": True}}}
-            answer: _Batch = self.endpoint.call("BatchGetItem", request, _Batch)
+            try:
+                answer: _Batch = self.endpoint.call("BatchGetItem", request, _Batch)
+            except Refused as refusal:
+                if not is_of_an_item(refusal):
+                    raise
+                if len(left) == 1:
+                    self.refused[self._keyed(left[0])[0]] = refusal.reason
+                else:  # the error does not say which
+                    for half in (left[::2], left[1::2]):
+                        yield from self.get(list(map(bytes, half)))
+                return
             items = [each for part in answer.responses.values() for each in part]
             yield from ((*self._keyed(each), read_units_of(len(each))) for each in items)
             asked = len(left)

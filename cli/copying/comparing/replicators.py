@@ -9,7 +9,7 @@ from cli.base.failures import CommandFailed
 from cli.client.definitions import are_replicas
 from cli.client.endpoints import Refused
 from cli.client.moves import row_if_allowed, row_of
-from cli.client.replicator_state import Identity, Phase, Row, identity_of
+from cli.client.replicator_state import Identity, Key, Phase, Row, identity_of
 from cli.client.staging import refuse_masked, refuse_original
 from cli.copying.comparing.lags import ReplicatorsLag
 from cli.copying.comparing.reading import Table
@@ -56,6 +56,16 @@ class Replicators:
         if row is None or not row.is_held(target.endpoint.timing.now_s()):
             return False
         return _follows(row, self._source)
+
+    def skipped_keys(self) -> list[Key]:
+        """Return the keys that a replicator between the tables has gone past, in either direction."""
+        pairs = (self._target, self._source), (self._source, self._target)
+        return [
+            key
+            for filled, other in pairs
+            if (row := row_if_allowed(filled.endpoint, filled.description)) and _follows(row, other)
+            for key in row.state.skipped_keys
+        ]
 
     def check_marks(self) -> None:
         """Raise if a repair would unmask a staging table, or overwrite a table with its staging copy."""

@@ -6,6 +6,7 @@ is Raft's word.
 Read `replicator.py` first, then `reader.py` and `lineage.py`.
 
     running.py          the command: several replicators, signals, exit codes
+    starting.py         the wait for sides that are down at the start
     display.py          progress in words
     metrics.py          progress for Prometheus
     replicator.py       one table's phases and threads
@@ -19,6 +20,7 @@ Read `replicator.py` first, then `reader.py` and `lineage.py`.
     stream.py           the calls to DynamoDB Streams
     changes.py          records, and the writes that they come to (pure)
     applying.py         writes to the target under the lease
+    skipped.py          the keys of refused items that it has gone past
     unanswered.py       the keys of writes that may still arrive late
     watching.py         what lets a watch for other writers hold those writes back
     lease.py            what keeps a second replicator out

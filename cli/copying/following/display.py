@@ -7,6 +7,7 @@ from typing import Final
 from cli.base.progress import PROGRESS_S, ProgressLine
 from cli.client.replicator_state import Phase, Progress
 from datamodel.formatting import duration
+from datamodel.plurals import counted
 
 RATE_WINDOW_S: Final = 5.0
 """Rates are averages over this time, because pages arrive in bursts."""
@@ -21,9 +22,12 @@ def status_line(progress: Progress, rate: float) -> str:
         is_known = progress.expected > progress.loaded
         share = f" of about {progress.expected:,}" if is_known else ""
         return f"loading, {progress.loaded:,}{share} items, {rate:,.0f} a second, not ready"
+    readiness = "ready for the switch" if progress.is_ready else "not ready"
+    if progress.skipped:
+        readiness = f"not ready, {counted(progress.skipped, 'item')} SKIPPED"
     return (
         f"following, {progress.changes:,} changes, {rate:,.0f} a second, lag {duration(progress.lag_s)},"
-        f" {'ready for the switch' if progress.is_ready else 'not ready'}"
+        f" {readiness}"
     )
 
 
@@ -33,7 +37,7 @@ class Display:
     def __init__(self, line: ProgressLine) -> None:
         self._line = line
         self._counts: dict[tuple[str, Phase], deque[tuple[float, int]]] = {}
-        self._told: dict[str, tuple[float, Phase, bool]] = {}
+        self._told: dict[str, tuple[float, Phase, bool, bool]] = {}
 
     def say(self, name: str, text: str) -> None:
         """Write a sentence about a table, which stays."""
@@ -45,9 +49,10 @@ class Display:
         for name, progress in tables.items():
             line = f"{name}: {status_line(progress, self._rate(name, progress, now))}"
             told = self._told.get(name)
-            has_changed = told is None or told[1:] != (progress.phase, progress.is_ready)
+            stage = progress.phase, progress.is_ready, bool(progress.skipped)
+            has_changed = told is None or told[1:] != stage
             if self._line.is_terminal or has_changed or (told and now - told[0] >= PROGRESS_S):
-                self._told[name] = now, progress.phase, progress.is_ready
+                self._told[name] = now, *stage
                 lines.append(line)
         self._line.draw(lines)
 

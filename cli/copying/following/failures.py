@@ -25,7 +25,7 @@ class TableReplaced(CommandFailed):
 
 
 class ItemRefused(CommandFailed):
-    """The target does not take an item of the source."""
+    """A side refuses an item as the source has it now, and it may not be skipped."""
 
 
 class LeaseHeld(CommandFailed):

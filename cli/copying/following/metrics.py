@@ -22,7 +22,13 @@ _FIGURES: Final[tuple[_Figure, ...]] = (
     (GaugeMetricFamily, "expected_items", "Items that the load expects.", lambda p: p.expected),
     (CounterMetricFamily, "changes", "Stream records that were applied.", lambda p: p.changes),
     (GaugeMetricFamily, "lag_seconds", "How far the target is behind.", lambda p: p.lag_s),
-    (GaugeMetricFamily, "ready", "1 while the switch can begin.", lambda p: p.is_ready),
+    (
+        GaugeMetricFamily,
+        "ready",
+        "1 while the switch can begin.",
+        lambda p: p.is_ready and not p.skipped,
+    ),
+    (GaugeMetricFamily, "skipped_items", "Refused items that were skipped.", lambda p: p.skipped),
     (GaugeMetricFamily, "shards", "Shards that are being read.", lambda p: p.shards),
 )
 

@@ -58,6 +58,7 @@ class Options:
         into_existing: Whether the target may have items of its own.
         overwrite: The TableIds of targets with items that are no marked copies of their sources.
         rebuild_indexes: Whether a target that may be in use can do without an index for a while.
+        skip_refused: Whether an item that a side refuses is listed and passed, instead of ending the run.
         on_demand: Whether a new target table is on demand, whatever the source is.
         leave_out: The settings of the source that the target can do without.
         kms_key: The target's key, instead of the source's.
@@ -79,6 +80,7 @@ class Options:
     into_existing: bool = False
     overwrite: tuple[str, ...] = ()
     rebuild_indexes: bool = False
+    skip_refused: bool = False
     on_demand: bool = False
     leave_out: tuple[str, ...] = ()
     kms_key: str = ""
@@ -106,6 +108,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         into_existing=flags.into_existing,
         overwrite=tuple(flags.overwrite),
         rebuild_indexes=flags.rebuild_indexes,
+        skip_refused=flags.skip_refused,
         on_demand=flags.on_demand,
         leave_out=tuple(flags.leave_out),
         kms_key=flags.kms_key,

@@ -5,7 +5,7 @@ The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
 - No record is applied before the load has ended. Else the load could bring back an item that a record has deleted.
 - The replay begins before the load's moment and writes whole items, each key's in order. So it ends with each
   item's last state, whatever the load has read, and however much of it a crash repeats.
-- What is stored is never ahead of what the target has acknowledged.
+- What is stored is never ahead of what the target has acknowledged, except for the skipped keys stored with it.
 - Items are written only under the lease, and only when a `Watch` lets them through.
 - The state names the target only once that has the source's key, tags and policy.
 - An index of the target is deleted only once the state says how to add it again. Until it is built, the replicator
@@ -53,6 +53,7 @@ from cli.copying.following.options import Options
 from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
+from cli.copying.following.skipped import Skipped
 from cli.copying.following.unanswered import inherited
 from cli.copying.following.watching import Watch
 from cli.copying.left_out import HeldIndexes
@@ -178,7 +179,14 @@ class Replicator:
             and not (self._indexes and self._indexes.held)
             and not self._stop.is_set()
         )
-        return replace(progress, lag_s=lag_s, is_ready=is_ready)
+        skipped = len(self._applier.skipped if self._applier else state.skipped_keys)
+        return replace(progress, lag_s=lag_s, is_ready=is_ready, skipped=skipped)
+
+    def skipped_keys(self) -> list[Key]:
+        """Return the keys of the refused items that it has gone past."""
+        if self._applier is not None:
+            return self._applier.skipped.keys()
+        return self._state.skipped_keys if self._state else []
 
     def _take_lease(self) -> None:
         states = StateTable(self._target)
@@ -250,6 +258,7 @@ class Replicator:
             self._lease,
             self._options,
             self._current.suspect_keys or SuspectKeys(),
+            Skipped(self._current.skipped_keys, self._say, may_grow=self._options.skip_refused),
             self._watch,
             indexes.remedy,
         )
@@ -336,6 +345,7 @@ class Replicator:
             reader.begin_drain()
         with closing(reader):
             try:
+                applier.copy_again(applier.skipped.keys())  # their cause may be gone
                 while not self._is_end_asked():
                     row = self._row
                     if row is not None and row.suspects and row is not handled:
@@ -355,6 +365,7 @@ class Replicator:
                         self._add_index(indexes)
                     elif token != self._current.drained and reader.is_drained:
                         self._copy_unanswered(applier, unanswered.keys())
+                        applier.copy_again(applier.skipped.keys())
                         self._inspector.check_same(self._current)
                         self._change(drained=token, last_keys=self._newest_keys())
                     self._pause(pause_s)
@@ -430,6 +441,7 @@ class Replicator:
         if self._indexes is not None:
             state = replace(state, held_indexes=self._indexes.held)
         # Read after the positions, so that no write before them is missing.
+        state = replace(state, skipped_keys=self.skipped_keys())
         return (
             replace(state, suspect_keys=self._applier.unanswered.suspect_keys())
             if self._applier

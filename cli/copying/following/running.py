@@ -10,10 +10,11 @@ from types import MappingProxyType
 from typing import Final, TextIO
 
 from cli.base.escaping import printable
-from cli.base.failures import CommandFailed, Stopped
+from cli.base.failures import EXIT_INCOMPLETE, CommandFailed, Stopped
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
 from cli.client.endpoints import Endpoint
+from cli.client.keys import key_text
 from cli.client.replicator_state import Phase, StateTable
 from cli.copying.following.display import Display
 from cli.copying.following.failures import LeaseHeld
@@ -21,6 +22,7 @@ from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
 from cli.copying.following.replicator import Replicator
 from cli.copying.following.watching import Watch
+from datamodel.plurals import counted
 
 SHOW_S: Final = 0.5
 """Between two looks at the replicators' progress."""
@@ -42,8 +44,11 @@ def follow(
     """Follow tables, given by their names at both sides, and return the exit code.
 
     It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_INTERRUPTED`
-    after a signal or the source's `stop`. `fail` gets the reasons. `watch` makes each replicator's.
+    after a signal or the source's `stop`. With skipped items, `EXIT_INCOMPLETE` takes the place of the first and
+    the last. `fail` gets the reasons. `watch` makes each replicator's.
     """
+    if not is_plan_only:
+        source, target = source.outlasting_outages(), target.outlasting_outages()
     is_terminal = out.isatty() and environment.get("TERM") != "dumb"
     display = Display(progress := ProgressLine(out, source.timing.monotonic_s, is_terminal))
     replicators = {
@@ -77,14 +82,17 @@ def follow(
         failures = [str(error)]
     except Stopped:
         failures = []
+    skipped = {name: keys for name, each in replicators.items() if (keys := each.skipped_keys())}
+    for name, keys in skipped.items():
+        fail(f"{name}: has skipped {counted(len(keys), 'item')}: {' '.join(map(key_text, keys))}")
     for failure in failures:
         fail(failure)
     if failures:
         return 1
     if all(each.progress().phase is Phase.ENDED for each in replicators.values()):
-        return 0
+        return EXIT_INCOMPLETE if skipped else 0
     fail("stopped; the same command resumes")
-    return EXIT_INTERRUPTED
+    return EXIT_INCOMPLETE if skipped else EXIT_INTERRUPTED
 
 
 def forget(target: Endpoint, names: Sequence[str], options: Options, out: TextIO) -> None:

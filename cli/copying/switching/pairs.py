@@ -3,15 +3,16 @@
 import dataclasses
 import math
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
+from cli.client.keys import key_text
 from cli.client.replicator_state import Phase, Progress, Row, StateTable, SuspectKeys, identity_of
-from cli.client.tables import describe
+from cli.client.tables import describe, name_pairs
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.options import Options
 from cli.copying.following.replicator import Replicator
@@ -174,6 +175,15 @@ class Pair:
                 " failure for 15 minutes, or give --ignore-unanswered"
             )
 
+    def check_none_skipped(self) -> None:
+        """Refuse the switch while the replicator has gone past refused items."""
+        if keys := self.row.state.skipped_keys:
+            raise CommandFailed(
+                f"the follower of {self.new_name} has skipped items that a side refuses, so clients would not find"
+                " them as they are. Change or delete them at the old side, or remove the cause at the new one."
+                f" Their keys are {' '.join(map(key_text, keys))}"
+            )
+
     def look(self, new: Endpoint, options: Options) -> Row:
         """Read the row again. If no replicator seems to run, start one here."""
         # `is_held` compares two machines' clocks. If it errs, the lease keeps the second replicator out.
@@ -199,6 +209,25 @@ class Pair:
             return False
         note = journal.decode(self.old_name, row.note)
         return note is not None and note.step is journal.Step.DONE
+
+
+def is_followed_back(old: Endpoint, new: Endpoint, tables: Sequence[str]) -> bool:
+    """Return whether a side that answers shows a finished switch of these `TABLE[=NEW_NAME]`, with a way back."""
+
+    def is_done(name: str) -> bool:
+        note = journal.decode(name, read_row(new, name).note)
+        return note is not None and note.step is journal.Step.DONE and note.has_way_back
+
+    def is_filled(name: str) -> bool:
+        state = read_row(old, name).state
+        is_following = state.progress.phase is Phase.FOLLOWING and not state.is_skipping
+        return is_following and state.source.url == new.url
+
+    with suppress(CommandFailed):
+        return all(is_done(name) for _, name in name_pairs(new, tables))
+    with suppress(CommandFailed):
+        return all(is_filled(name) for name, _ in name_pairs(old, tables))
+    return False
 
 
 def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CommandFailed:

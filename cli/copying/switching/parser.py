@@ -7,7 +7,7 @@ from typing import Any
 
 from cli.base.consent import add_consent
 from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
-from cli.copying.settings import add_ignore_late_writes, add_leave_out
+from cli.copying.settings import add_ignore_late_writes, add_leave_out, add_skip_refused
 from runtime.settings.flags import seconds, seconds_or_none, selecting, typed_only, whole_number
 
 
@@ -63,6 +63,7 @@ def add_switch(commands: Any) -> None:
         "do not wait out the follower's writes that had no answer; one that arrives late can undo a client's write",
     )
     add_ignore_late_writes(parser)
+    add_skip_refused(parser)
     add_leave_out(parser)
     add_dry_run(parser, "only check both sides, and compare as --compare-first says")
     typed_only(

@@ -237,5 +237,6 @@ class Pause:
                 f"{pair.old_name} at {self._old.url} is still being written: a write arrived after it had been"
                 " quiet. Stop all writers, also jobs and triggers, or raise --quiet-for"
             )
+        pair.check_none_skipped()
         if not self._options.ignores_unanswered:
             pair.check_answered()

@@ -154,6 +154,7 @@ class Switch:
             )
             return
         for pair in self._pairs:
+            pair.check_none_skipped()
             rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
         self._say(
             f"Nothing was changed. Without --dry-run, the clients would move to {self._new.url}."
@@ -298,6 +299,8 @@ class Switch:
                 raise rehearsal.no_way_back(refusal) from None
         self._say("Waiting for the followers to be ready.")
         self._time_the_pause()
+        for pair in self._pairs:
+            pair.check_none_skipped()  # after a drain, which has tried them again
         self._wait_out_unanswered()
         for pair in self._pairs:
             rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))

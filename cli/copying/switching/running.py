@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final, TextIO
 
 from cli.base.escaping import printable
-from cli.base.failures import CommandFailed, Stopped
+from cli.base.failures import EXIT_INCOMPLETE, CommandFailed, Stopped
 from cli.base.messages import tell
 from cli.base.signals import interruptible
 from cli.client.choosing import announce_writes, open_sides
@@ -19,9 +19,11 @@ from cli.client.endpoints import Endpoint
 from cli.client.tables import name_pairs
 from cli.copying.following import options as following
 from cli.copying.following.running import follow
+from cli.copying.following.starting import answering_sides
 from cli.copying.protections import PAUSE
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.options import Options
+from cli.copying.switching.pairs import is_followed_back
 from cli.copying.switching.procedure import Switch, Written
 from cli.copying.switching.stray_writes import StrayWrites
 from cli.copying.switching.time_to_live import keep_trying
@@ -91,11 +93,22 @@ def _run(
             empty_pages=flags.empty_pages,
             leave_out=tuple(flags.leave_out),
             ignore_late_writes=flags.ignore_late_writes,
+            skip_refused=flags.skip_refused,
         ),
     )
     with ExitStack() as stack:
         try:
-            old, new = stack.enter_context(open_sides(flags, environment, err))
+            # Only a run that has nothing left to do but follow back waits for a side. No writers wait for that one.
+            follows = not (flags.dry_run or flags.no_follow)
+            with interruptible():
+                old, new = stack.enter_context(
+                    answering_sides(
+                        partial(open_sides, flags, environment, err),
+                        flags.tables,
+                        partial(tell, err),
+                        lambda sides: follows and is_followed_back(*sides, flags.tables),
+                    )
+                )
             names = _names(old, flags.tables)
             if not flags.dry_run:
                 for side in (new,) if flags.one_way else (new, old):
@@ -137,7 +150,7 @@ def _run(
                 new.stop.set()
         # After a switch back, which alone gives 0, the new side's time to live no longer matters.
         finishing.result()
-        return EXIT_UNFINISHED if code == 1 else code, Written.NEW
+        return EXIT_UNFINISHED if code in (1, EXIT_INCOMPLETE) else code, Written.NEW
 
 
 def finish_time_to_live(
@@ -244,6 +257,7 @@ def _follow_command(flags: argparse.Namespace, back: Sequence[tuple[str, str]]) 
             if value := getattr(flags, f"{other}_{what}"):
                 words += [f"--{side}-{what}", value]
     words += ["--ignore-late-writes"] * flags.ignore_late_writes
+    words += ["--skip-refused"] * flags.skip_refused
     words += (source if source == target else f"{source}={target}" for source, target in back)
     return shlex.join(words)
 

@@ -19,6 +19,7 @@ class Table:
     Attributes:
         stream: Its latest stream, which may be disabled; None if it has never had one.
         time_to_live: The attribute's name, or None. Items expire only when a test calls `expire`.
+        refuses: Whether it takes an item or a key for invalid, as a server that departs from AWS may.
         read_units: If set, reads are throttled once they have taken more than this many units a second.
         units_read: The time and the read units of each request.
         throttled_reads: The number of reads that `read_units` has refused.
@@ -41,6 +42,7 @@ class Table:
         self.is_protected = definition.get("DeletionProtectionEnabled", False)
         self.time_to_live = self._time_to_live_changed_at = self.stream = self.read_units = None
         self.recovery_days, self.policy, self.earlier_policy = 0, "", ""
+        self.refuses = lambda _item: False
         self.changed_at = {}  # by setting
         self.units_read, self.throttled_reads = [], 0
         self._units_paid_at = 0.0
@@ -165,6 +167,8 @@ class Table:
         """An item in normal form. Raises `ValidationError` as AWS would."""
         item, size = normalise_item(raw)
         check_item_size(size)
+        if self.refuses(item):
+            raise ValidationError("This server does not take that")
         for name, kind in self._types.items():
             if (name in item or name in self.key_names) and not item.get(name, {}).get(kind):
                 raise ValidationError(

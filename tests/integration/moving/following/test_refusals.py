@@ -1,13 +1,17 @@
 """What a follower refuses before its first write, to either side."""
 
 import io
+from contextlib import nullcontext
 
 import pytest
 
+from cli.base.failures import CommandFailed
 from cli.client.tables import STATE_TABLE
 from cli.copying.following.options import Intervals, Options
 from cli.copying.following.running import follow
+from cli.copying.following.starting import answering_sides
 from cli.main import main
+from datamodel import errors
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
 
@@ -158,3 +162,29 @@ def test_flags_that_do_not_fit_are_refused(words, text, capsys):
     with pytest.raises(SystemExit, match="2"):
         main(["copy", "--to", "http://127.0.0.1:1", *words.split()])
     assert text in capsys.readouterr().err.splitlines()[-1]
+
+
+@pytest.mark.parametrize("wrong", [0, 1])
+@pytest.mark.parametrize("error", [errors.UnrecognizedClientError, errors.InvalidSignatureError])
+def test_a_wrong_key_is_told_although_the_other_side_is_down(wrong, error):
+    move = Move(speed=0)
+    services = move.source, move.target
+    services[wrong].refuse("DescribeTable", error("not that key"))
+    services[1 - wrong].go_away()
+    sides = answering_sides(lambda: nullcontext([it.endpoint() for it in services]), [NAME], print)
+    with pytest.raises(CommandFailed, match="not that key"), sides:
+        pytest.fail("the sides were yielded")
+    assert move.clock.monotonic_s() < 15
+
+
+def test_a_silent_side_is_named_within_seconds_and_awaited_for_hours():
+    move, said = Move(speed=0), {}
+    move.target.go_away(5 * 3600)
+    with answering_sides(
+        lambda: nullcontext((move.source.endpoint(), move.target.endpoint())),
+        [],
+        lambda text: said.setdefault(move.clock.monotonic_s(), text),
+    ):
+        assert move.clock.monotonic_s() >= 5 * 3600
+    assert min(said) < 7
+    assert said[min(said)].startswith(f"no answer from {move.target.url}")
