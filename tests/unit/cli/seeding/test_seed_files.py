@@ -1,5 +1,6 @@
 """Which files a seed takes, how it reads their items, and what it says of the others."""
 
+import gzip
 import io
 import json
 import re
@@ -263,8 +264,8 @@ def test_dynamodb_json_that_is_called_ion_is_refused_by_its_cause(tmp_path):
     write(tmp_path / "file" / "items.ion", json.dumps({"Item": A}))
     with pytest.raises(SeedError, match=r"is DynamoDB JSON, not Ion: .* name a seed's file \.json"):
         read(tmp_path / "file", exists=bool)
-    folder = tmp_path / "AWSDynamoDB"
     for lines, times in (([{"Item": A}], {}), ([{"Keys": A}], {"since": 1})):
+        folder = tmp_path / str(len(times)) / "AWSDynamoDB"
         write_export(folder / "1", ['{Item:{pk:"a"}}'], at=1, output_format="ION")
         write_export(folder / "2", lines, at=2, output_format="ION", **times)
         with pytest.raises(SeedError, match="is DynamoDB JSON, not Ion"):
