@@ -78,8 +78,8 @@ def add_sides(parser: argparse.ArgumentParser, *, needs_source: bool = True) -> 
         parser.add_argument(
             f"--{side}-region",
             metavar="NAME",
-            help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else the profile's"
-            " for aws, else us-east-1)",
+            help="that side's region (default: a Quorate cluster's own, else the profile's or AWS_REGION,"
+            " else us-east-1)",
         )
         parser.add_argument(
             f"--{side}-profile",
