@@ -29,16 +29,21 @@ _DAMAGED: Final = (
     " `quorate backups` shows, with `quorate restore --table NAME --to NEW --time TIME`.",
     "Then run this command with --discard-damaged. Until then, changes and deletions of these tables may wait.",
 )
+_BACKUPS: Final = (
+    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery window"
+    " may be deleted, so restore what you need of it first, in another cluster with `quorate restore --from`. A"
+    " deleted one may be listed. Run `quorate backups verify`"
+)
 _CATALOG: Final = (
     "Changes of the catalog after its time may be undone:",
     "  tables: new and deleted tables and indexes, and their settings",
     "  access: revoked access keys and policies may work again. Revoke them again",
     "  KMS keys: a key that was disabled or deleted may work again. What a newer key or key material has encrypted"
     " stays unreadable",
-    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
-    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+    _BACKUPS,
     "  strong tables: their tags and policies. One that has become strong since is found again in the stretch"
-    " cluster. One that has become regional since is unavailable: delete it, and restore it",
+    " cluster. One that has become regional since is unavailable: restore it first, under another name, and"
+    " delete it afterwards. With recovery on, its last backup then has the newest state in this region's store",
     "  triggers: new and deleted functions, mappings and destinations. One that was disabled may send again",
 )
 _SECRET_LOST: Final = (
@@ -47,10 +52,11 @@ _SECRET_LOST: Final = (
 )
 _STRETCH_CATALOG: Final = (
     "Changes of the stretch cluster's catalog after its time may be undone:",
-    "  strong tables: their indexes, settings and members. One that has become strong since is LOST: restore it",
+    "  strong tables: their indexes, settings and members. One that has become strong since is LOST. Restore it"
+    " first, and delete it in its regions afterwards. With recovery on, its newest state stays in this cluster's"
+    " store, where another cluster finds it with `quorate restore --from`",
     "  one that has become regional since is deleted here again by an admin of its region",
-    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
-    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+    _BACKUPS,
 )
 _ROTATION: Final = (
     "  master keys: the catalog that is left is under {key_id}. A later rotation or `quorate encryption on` is"
@@ -100,6 +106,8 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield "The catalog that is left does not know these partitions. They are DELETED:"
     for copy in plan.forgotten:
         yield f"  {names.of(copy.held.partition)}: {counted(copy.held.item_count, 'item')}"
+    if plan.forgotten or (plan.holes and any(copy.held.fault for copy in plan.closed)):
+        yield "What is DELETED may be the last copy. Take a snapshot of the disks that answer before you go on."
     yield from _key_conversions(survey, plan)
     if plan.damaged:
         yield ""

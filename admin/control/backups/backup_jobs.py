@@ -11,6 +11,8 @@ in place of objects with erased items does it get copies (`erasures/clean_plans.
 A backup is AVAILABLE only with every write that was acknowledged before it was asked for. While a table's KMS key
 cannot be used, its partitions cannot archive their last changes. The backup then waits for the key, and so does the
 deletion of the table, because only its partitions have those changes.
+
+The last backup of a strong table that is given up is older: it is the end of this region's newest window.
 """
 
 import logging
@@ -23,18 +25,20 @@ from admin.control.backups.erasures.clean_plans import CleanPlans
 from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.backups.shared_bases import with_shared_bases
 from admin.control.backups.store_prefix import StorePrefix
+from admin.control.backups.strong_tables.last_backups import as_regional, is_given_up, last_moment
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.backups.jobs import backup_id, backup_job
 from catalog.backups.rows import RECOVERY_DAYS_MAX, ArchiveRow, BackupRow, Moment, row_name
 from catalog.backups.times import is_unanswered
+from catalog.global_tables.waiting import waiting_reason, with_waiting_reason
 from catalog.json_rows import table_text
 from catalog.rows import JobRow
 from catalog.strong_tables.archives import has_items_elsewhere
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from runtime.archive.formats import BackupManifest, Plan, backup_key, encode_document
 from runtime.archive.listing import read_backup
-from runtime.cluster.catalog import CatalogClient, insert, remove, update
+from runtime.cluster.catalog import CatalogClient, insert, remove, unchanged, update
 from runtime.cluster.key_gate import is_locked_for_good, key_refusal
 
 log = logging.getLogger(__name__)
@@ -48,6 +52,8 @@ FAILURE_KEPT_MS: Final = 7 * MS_PER_DAY
 _CLOSED: Final = "closed_to_clients"
 _LAST_BACKUP: Final = "last_backup"
 """Arguments of a deletion's job: the table has rules under which clients write nothing; its last backup's id."""
+_ENDED_WINDOW: Final = "ended_window"
+"""The argument of a backup's job that names the folder of its moment, if that window is not written any more."""
 
 
 class BackupJobs:
@@ -90,6 +96,9 @@ class BackupJobs:
             extra = {"table": table.name, "backup": row.name, "reason": table.key_refusal}
             log.warning("a backup is given up without its table's key", extra=extra)
             return None
+        if _ENDED_WINDOW in job.args:
+            await self._keep_ended_window(job, row, table)
+            return None
         if has_items_elsewhere(table):
             # A conversion waits for backups, so only `quorate recover` can have brought this one back.
             await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
@@ -121,6 +130,25 @@ class BackupJobs:
         # The parts of a cluster backup get their moment without counts.
         await self._finish(job, _counted(row, advanced) if row.cluster_backup else row, plan)
         return None
+
+    async def _keep_ended_window(
+        self, job: JobRow, row: BackupRow, table: TableDescription
+    ) -> None:
+        """Finish a last backup whose moment the store has already."""
+        moment = Moment(row.table_id, row.at_us, str(job.args[_ENDED_WINDOW]))
+        try:
+            plan = await self._clean_plans.cleaned(table, row, await self._cuts.whole_plan(moment))
+        except Lost as error:
+            # The deletion would sweep the rest of the window, which a restore that accepts losses can still use.
+            reason = (
+                f"{error}. Restore the rest with --accept-loss. To let the table go without a last backup, "
+                "then switch its point-in-time recovery off"
+            )
+            if waiting_reason(job) != reason:
+                await self._catalog.write([update(with_waiting_reason(job, reason))])
+            raise NotYet(reason) from error
+        counted = replace(row, item_count=plan.item_count, size_bytes=plan.size_bytes)
+        await self._finish(job, counted, plan)
 
     async def _plan(self, table: TableDescription, at_us: int, advanced: Advanced) -> Plan:
         """Return the plan of exactly this moment. Raises `Waits` until the store has it, or `Lost`."""
@@ -185,32 +213,16 @@ class BackupJobs:
         # (The copy of the catalog has every backup: it was written before the job, and no later one is taken.)
         ours = [row for row in view.rows(BackupRow).values() if row.table_id == job.table_id]
         system = next((row for row in ours if row.backup_type == "SYSTEM"), None)
-        # The items of a strong table outlive each of its rows. So there is no last backup, and the window stays.
-        is_strong = (table is not None and table.strong) or (
+        # The items of a strong table outlive a row that a conversion removes. So that leaves no last backup, and
+        # the stretch cluster's window stays.
+        lives_on = (table is not None and table.strong and not is_given_up(table)) or (
             archive is not None and archive.periods
         )
-        is_on = archive is not None and archive.period_days > 0 and not is_strong
+        is_on = archive is not None and archive.period_days > 0 and not lives_on
         # The row of a backup that was given up is soon removed, so the job remembers that there was one.
-        if is_on and table is not None and system is None and _LAST_BACKUP not in job.args:
-            await self._end_writes(job, table)
-            now_ms = int(self._wall_clock() * 1000)
-            while backup_id(now_ms, SYSTEM_SUFFIX) in view.rows(BackupRow):
-                now_ms += 1
-            row = BackupRow(
-                backup_id(now_ms, SYSTEM_SUFFIX),
-                SYSTEM_NAME.format(table=table.name),
-                table.table_id,
-                table.name,
-                table_text(table),
-                now_ms,
-                "SYSTEM",
-                expires_ms=now_ms + RECOVERY_DAYS_MAX * MS_PER_DAY,
-            )
-            # With the job's row, so that two admins do not make one each.
-            args = {**job.args, _LAST_BACKUP: row.backup_id}
-            claimed = update(replace(job, args=args, version=job.version + 1))
-            await self._catalog.write([insert(row), insert(backup_job(row)), claimed])
-            raise Waits("the table's last backup is being made")
+        is_due = is_on and system is None and _LAST_BACKUP not in job.args
+        if is_due and table is not None and archive is not None:
+            await self._begin_last_backup(job, table, archive, ours)
         if system is not None and system.status == "CREATING" and not is_on:
             await self._catalog.write([update(_next(system, status="DELETED"))])
             raise Waits("recovery was switched off")
@@ -219,6 +231,44 @@ class BackupJobs:
         if is_on and archive is not None:
             off = replace(archive, period_days=0, version=archive.version + 1)
             await self._catalog.write([update(off)])
+
+    async def _begin_last_backup(
+        self, job: JobRow, table: TableDescription, archive: ArchiveRow, earlier: list[BackupRow]
+    ) -> None:
+        """Write the rows of a table's last backup and raise `Waits`; return if there is nothing to keep."""
+        ended = None
+        if not is_given_up(table):
+            await self._end_writes(job, table)
+        elif (ended := await last_moment(self._prefix, archive)) is None:
+            return
+        created_ms = now_ms = self._now_ms()
+        if ended is not None:
+            # Its date must not promise later writes. It must still be the table's newest, which shows the deletion.
+            window = archive.window(ended.folder)  # the row has the later time of an idle table
+            end_ms = max(ended.at_us, 0 if window is None else window.latest_us) // 1000
+            created_ms = max([end_ms, *(each.created_ms for each in earlier)])
+        while backup_id(created_ms, SYSTEM_SUFFIX) in self._catalog.view.rows(BackupRow):
+            created_ms += 1
+        row = BackupRow(
+            backup_id(created_ms, SYSTEM_SUFFIX),
+            SYSTEM_NAME.format(table=table.name),
+            table.table_id,
+            table.name,
+            table_text(table if ended is None else as_regional(table)),
+            created_ms,
+            "SYSTEM",
+            expires_ms=max(created_ms, now_ms) + RECOVERY_DAYS_MAX * MS_PER_DAY,
+            at_us=0 if ended is None else ended.at_us,
+        )
+        making = backup_job(row)
+        # With the job's row, so that two admins do not make one each.
+        args = {**job.args, _LAST_BACKUP: row.backup_id}
+        writes = [insert(row), update(replace(job, args=args, version=job.version + 1))]
+        if ended is not None:
+            making = replace(making, args={**making.args, _ENDED_WINDOW: ended.folder})
+            writes.append(unchanged(archive))
+        await self._catalog.write([*writes, insert(making)])
+        raise Waits("the table's last backup is being made")
 
     async def _end_writes(self, job: JobRow, table: TableDescription) -> None:
         """Return once no write to a table that is being deleted can be acknowledged any more.

@@ -161,7 +161,7 @@ class Sweeper(Reconciler):
         prefix = "" if row is None else f"{table_folder(self._prefix.folder, row.table_uuid)}/"
         folders = [prefix + name for name in await store.folders(prefix)] if prefix else []
         if row is not None:
-            row = await self._narrow(row, now_ms)
+            row = await self._narrow(row, folders, now_ms)
         deleted = [each for each in self._backups(table_id) if each.status == "DELETED"]
         await self._catalog.fetch(JobRow, "-")  # (`catch_up` needs a strong read before it)
         await self._catalog.catch_up()
@@ -201,7 +201,7 @@ class Sweeper(Reconciler):
             row.status == "CREATING" for row in self._backups(table_id)
         )
 
-    async def _narrow(self, row: ArchiveRow, now_ms: int) -> ArchiveRow | None:
+    async def _narrow(self, row: ArchiveRow, folders: list[str], now_ms: int) -> ArchiveRow | None:
         """Let the row offer no time before its period; returns it as it is stored then."""
         found = await self._catalog.fetch(ArchiveRow, row_name(row.table_id))
         if found is None:
@@ -213,14 +213,24 @@ class Sweeper(Reconciler):
         if found.successor_id:
             successor = await self._catalog.fetch(ArchiveRow, row_name(found.successor_id))
             narrowed = replace(found, windows=inherited(successor))
-        elif not is_there and not (narrowed.periods and narrowed.windows):
-            # (The window of a table that has left the stretch cluster stays until it is older than the period.)
+        elif not is_there and not await self._outlives_table(narrowed, folders, now_ms):
             narrowed = replace(narrowed, period_days=0, windows=())
         if narrowed == found:
             return found
         narrowed = replace(narrowed, version=found.version + 1)
         await self._catalog.write([update(narrowed)])
         return narrowed
+
+    async def _outlives_table(self, row: ArchiveRow, folders: list[str], now_ms: int) -> bool:
+        """Whether an archive stays without its table: that of a strong table, until it is older than the period.
+
+        Such a table leaves no last backup in the stretch cluster, so a window that the catalog has lost counts too.
+        """
+        if not row.periods:
+            return False
+        return bool(row.windows) or any(
+            [await self._is_lost_window(row, folder, now_ms) for folder in folders]
+        )
 
     async def _delete_unneeded(self, row: ArchiveRow, folders: list[str], now_ms: int) -> None:
         windows = {window.folder: window for window in row.windows}

@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple
 from admin.control.backups.cuts import Cuts, Lost
 from admin.control.backups.store_prefix import StorePrefix
 from catalog.backups.exports import ExportRow
-from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window
+from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.erasures.relatives import Relative, known_tables, relatives
 from catalog.erasures.rows import ErasureRow, covered_uuids, is_of, is_own_past, uuids_of
@@ -21,7 +21,7 @@ from catalog.tables.lineage import Ancestor
 from catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.archive.erasures import first_change_us
 from runtime.archive.formats import BaseName, Plan, backup_key
-from runtime.archive.listing import archives, backups, read_backup
+from runtime.archive.listing import archives, backups, log_damage, read_backup
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import NoSuchObject, StoreError
 
@@ -83,8 +83,11 @@ class Holders:
         names = {row.table_name for row in erasures}
         families = [(e.table, relatives(known, e.table)) for e in known if e.table.name in names]
         names |= {each.name for _, family in families for each in family if each.ancestor}
-        stored = [] if self._prefix.given is None else [e async for e in self._backups(names)]
-        windows = [] if self._prefix.given is None else [e async for e in self._windows(names)]
+        stored, windows = list[_Backup](), list[_Window]()
+        if self._prefix.given is not None:
+            stored += [each async for each in self._backups(names)]
+            stored += [each async for each in self._lost_windows(names)]
+            windows += [each async for each in self._windows(names)]
         exports = [each for each in view.rows(ExportRow).values() if each.status == "COMPLETED"]
         for row in erasures:
             family = next((family for table, family in families if is_of(row, table)), [])
@@ -161,6 +164,23 @@ class Holders:
             if row.table_name in names and not row.successor_id:
                 for window in row.windows:
                     yield await self._window(row, window)
+
+    async def _lost_windows(self, names: set[str]) -> AsyncIterator[_Backup]:
+        """Yield the windows that a catalog which was set back does not know. Like backups, they change no more."""
+        for name in sorted(names):
+            for listed in await archives(self._prefix.store, self._prefix.folder, log_damage, name):
+                rows = self._view.rows(ArchiveRow)
+                known = {window.folder for row in rows.values() for window in row.windows}
+                lost = [e for e in listed.row.windows if e.latest_us and e.folder not in known]
+                if not lost:
+                    continue
+                last_ms = 0  # without a row, nothing sweeps it
+                if (row := rows.get(row_name(listed.row.table_id))) is not None:
+                    end_ms = lost[-1].latest_us // 1000 + row.period_days * MS_PER_DAY
+                    last_ms = max(end_ms, self._now_ms())
+                holder = Holder("archive", lost[-1].folder.rpartition("/")[0], last_ms)
+                for uuid in uuids_of(table_of_text(listed.table)):
+                    yield _Backup(holder, name, uuid, 0)
 
     async def _window(self, row: ArchiveRow, window: Window) -> _Window:
         async def at(at_us: int) -> tuple[int, int]:

@@ -15,12 +15,13 @@ class Operated:
         key_file: The master keys that its processes read.
         down: The storage node that is switched off, and since when; None if all run.
         lost_at: When it has last lost disks.
+        plan_text: What its last `quorate recover` has printed.
     """
 
     def __init__(self, regions, cluster, name):
         self.regions, self.world, self.cluster, self.name = regions, regions.world, cluster, name
         self.down, self.lost_at, self._keys_made = None, 0.0, 0
-        self.key_file = [self._new_master_key()]
+        self.key_file, self.plan_text = [self._new_master_key()], ""
         for node in cluster.nodes:
             node.encrypts, node.master_keys = True, self.key_file.copy
             node.send_at_once()
@@ -112,6 +113,7 @@ class Operated:
         if losses is not None:
             losses.read_disks([survivor])
         command.recover()
+        self.plan_text = "\n".join(command.lines)
         for node in lost:
             self._bring_up(node)
         self.await_all_copies()
