@@ -38,13 +38,18 @@ def provisioned_units(table: Members, kind: Kind) -> int:
     return int((table.get("ProvisionedThroughput") or {}).get(f"{kind}CapacityUnits") or 0)
 
 
+def capacity_of(table: Members, kind: Kind) -> float:
+    """Return the most units a second that a described table or index serves; infinite if it sets no limit."""
+    limit = (table.get("OnDemandThroughput") or {}).get(f"Max{kind}RequestUnits", 0)
+    return provisioned_units(table, kind) or (limit if limit > 0 else math.inf)
+
+
 def default_units(table: Members, kind: Kind, on_demand_units: int = 0) -> int:
     """Return the units a second that a command takes of a described table, unless it is told otherwise."""
     if units := provisioned_units(table, kind):
         return max(int(units * SHARE_OF_CAPACITY), 1)
     most = on_demand_units or (ON_DEMAND_READ_UNITS if kind == "Read" else ON_DEMAND_WRITE_UNITS)
-    limit = (table.get("OnDemandThroughput") or {}).get(f"Max{kind}RequestUnits", 0)
-    return max(min(int(limit * SHARE_OF_CAPACITY), most), 1) if limit > 0 else most
+    return max(int(min(capacity_of(table, kind) * SHARE_OF_CAPACITY, most)), 1)
 
 
 def units_of(item_bytes: int) -> int:

@@ -35,6 +35,7 @@ from cli.client.tables import (
     tag_list,
     tags_of,
 )
+from cli.copying import capacity
 from cli.copying.settings import Setting
 from datamodel import copy_marks
 from datamodel.policies.moving import UnmovablePolicy, moved_document
@@ -162,7 +163,9 @@ class _Side:
             if refusal.code in UNKNOWN_OPERATION:
                 return {}
             raise
-        return {key: value for key, value in tags.items() if key != copy_marks.TAG}
+        return {
+            key: value for key, value in tags.items() if key not in (copy_marks.TAG, capacity.TAG)
+        }
 
     def policy(self, arn: str) -> str:
         return str(self.ask("GetResourcePolicy", {"ResourceArn": arn}).get("Policy") or "")
@@ -234,6 +237,7 @@ class Protections:
             Setting.TABLE_CLASS: self._table_class,
             Setting.REPLICAS: self._replicas,
             Setting.KINESIS: self._kinesis,
+            Setting.CAPACITY: self._capacity,
         }
 
     def gaps(
@@ -271,12 +275,19 @@ class Protections:
         self.refuse([tried for each in gaps if (tried := _tried(each)).obstacle])
 
     def create(self, table: Members, *, is_on_demand: bool) -> None:
-        """Create the target like the described source, with its key and tags. Its policy needs its ARN."""
+        """Create the target like the described source, with its key and tags. Its policy needs its ARN.
+
+        One that is to be loaded gets provisioned capacity only later; see `capacity.py`.
+        """
+        is_on_demand = is_on_demand or Setting.CAPACITY in self._left_out
         request = creation(table, self._new, is_on_demand=is_on_demand)
         if Setting.ENCRYPTION not in self._left_out and (key := self._wanted_key(table)):
             request["SSESpecification"] = key
         tags = {} if Setting.TAGS in self._left_out else self._source.tags(table)
-        create_table(self._target.endpoint, request, tags)
+        if self._moves_items and "ProvisionedThroughput" in request:
+            capacity.create_for_load(self._target.endpoint, table, request, tags)
+        else:
+            create_table(self._target.endpoint, request, tags)
 
     def carry(self, settings: Iterable[Setting], say: Callable[[str], None]) -> list[Gap]:
         """Give the target these settings, in their order, and return what it does not show afterwards."""
@@ -518,6 +529,24 @@ class Protections:
         if (wanted := table_class_of(table)) != table_class_of(there or table):
             reason = "change the target's yourself"
             yield Gap(Setting.TABLE_CLASS, f"the table class {wanted}", reason)
+
+    def _capacity(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        target = self._target.endpoint
+        if there is None or not capacity.is_provisioned(table):
+            return
+        try:
+            is_due = capacity.is_due(target, there)
+        except Refused as refusal:
+            if refusal.code in UNKNOWN_OPERATION or capacity.is_provisioned(there):
+                return
+            raise
+        if is_due:
+            yield Gap(
+                Setting.CAPACITY,
+                "its provisioned capacity",
+                close=partial(capacity.give, target, table, self._new),
+                trial=self._trying("UpdateTable", TableName=self._new),
+            )
 
     def _replicas(self, table: Members, there: Members | None) -> Iterable[Gap]:
         if table.get("Replicas") and not (there or {}).get("Replicas"):

@@ -22,6 +22,7 @@ class Setting(StrEnum):
     TABLE_CLASS = "table-class"
     REPLICAS = "replicas"
     KINESIS = "kinesis"
+    CAPACITY = "capacity"
 
 
 def add_leave_out(parser: argparse.ArgumentParser) -> None:

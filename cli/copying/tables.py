@@ -35,6 +35,7 @@ from cli.client.tables import (
 )
 from cli.client.transforms import Transform
 from cli.client.writing import Writer, batches, put_request
+from cli.copying.capacity import bottleneck
 from cli.copying.comparing import comparison, results
 from cli.copying.comparing.reading import Table
 from cli.copying.left_out import HeldIndexes, additions
@@ -42,8 +43,11 @@ from cli.copying.protections import BEFORE_FILLING, GUARDS, Gap, Protections, fl
 from cli.copying.reshaping import Results
 from cli.copying.settings import Setting
 from datamodel.copy_marks import NOT_YET_MS, Mark
+from datamodel.formatting import duration
 from datamodel.plurals import counted
 
+SLOW_LOAD_S: Final = 60.0
+"""The user is told if the target's capacity makes the copy take this long."""
 _AFTER_ITEMS: Final = (
     Setting.RECOVERY,
     Setting.STREAM,
@@ -52,6 +56,7 @@ _AFTER_ITEMS: Final = (
     Setting.DELETION_PROTECTION,
     Setting.INDEXES,
     Setting.REPLICAS,
+    Setting.CAPACITY,
 )
 """The stream must not record the copied items, and time to live must not delete them before they are compared. The
 policies come again for that of the stream."""
@@ -133,6 +138,8 @@ class TableCopy:
                     f"{self._new} at {target.url} has the keys {keys_of(there)}, not {keys_of(table)}"
                 )
             left_out.add(Setting.INDEXES)  # a table with a new key has indexes of its own
+        if wishes.on_demand:
+            left_out.add(Setting.CAPACITY)
         if wishes.replace:
             left_out.add(Setting.DELETION_PROTECTION)  # it would refuse the next run
         self._is_staging = bool(transform or wishes.replace)
@@ -376,6 +383,10 @@ class TableCopy:
                 file=err,
             )
         there = described(target, self._new)
+        slowest = bottleneck(self._table, there, self._table.get("ItemCount", 0))
+        if slowest.seconds >= SLOW_LOAD_S:
+            cause = f"the {slowest.units:,} write units of {slowest.part}"
+            say(f"the copy takes about {duration(slowest.seconds)} at {cause}")
         may_rebuild = wishes.replace or wishes.rebuild_indexes
         may_delete = may_rebuild or not self._exists or self._is_empty()
         lacking = self._lacking_indexes(there) if may_rebuild else {}

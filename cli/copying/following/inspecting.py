@@ -33,6 +33,7 @@ from cli.client.staging import (
     refuse_original,
 )
 from cli.client.tables import STATE_TABLE, describe, described_size, expiry_attribute, has_items
+from cli.copying.capacity import is_provisioned
 from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
 from cli.copying.following.failures import (
@@ -45,6 +46,7 @@ from cli.copying.following.failures import (
 from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
 from cli.copying.protections import BEFORE_FILLING, GUARDS, Protections
+from cli.copying.settings import Setting
 from datamodel.formatting import duration, iso_time
 from services.advice.prices import read_prices, shipped_text
 
@@ -116,11 +118,12 @@ class Inspector:
                 f"{STATE_TABLE} holds the followers' own state, and is not followed"
             )
         row = StateTable(self._target).read(self._new)
-        is_new = not self.is_resumed(row)
+        is_new, now = not self.is_resumed(row), self._source.timing.now_s()
         if row is not None and not is_new:
             if row.is_end_asked:
                 return ["has been asked to end"]
             state = row.state
+            replay_from = state.replay_from
             table = self.check_same(state)
             load, left = "", max(state.progress.expected - state.progress.loaded, 0)
             if state.progress.phase is Phase.LOADING:
@@ -138,10 +141,11 @@ class Inspector:
                 if coming := [each.what for each in gaps if each.setting in GUARDS]:
                     lines.append(f"will get before the first item: {', '.join(coming)}")
             load = "scan" if self._options.since is None else ""
-            left = table.get("ItemCount", 0)
+            left, replay_from = table.get("ItemCount", 0), now - self._options.overlap_s
             if self._options.export:
                 chosen = self._exports(table)
                 load, left = "export", chosen.lines
+                replay_from = chosen.moment - self._options.overlap_s
                 lines += self._check_unfiltered(chosen)
         if (there := describe(self._target, self._new)) is not None:
             refuse_masked(self._target, there)
@@ -149,7 +153,7 @@ class Inspector:
         lines += self.check_direction()
         if there is not None and is_new and self._options.since is None:
             self._check_consent(table, there)
-        return lines + self._plan(table, load, left)
+        return lines + self._plan(table, there, load, left, now - replay_from)
 
     def begin(self, say: Callable[[str], None]) -> State:
         """Return the state of a new run, after switching on the source's stream if it has none."""
@@ -259,6 +263,11 @@ class Inspector:
             )
         else:
             lines.append(f"will create the table at {self._target.url}")
+            is_on_demand = options.on_demand or Setting.CAPACITY in options.leave_out
+            if is_provisioned(table) and not is_on_demand:
+                lines.append(
+                    "will keep it on demand until the switch gives it the source's capacity"
+                )
             held = self._held_back(table)
             if settings := [name for name in held.__struct_fields__ if getattr(held, name)]:
                 lines.append(
@@ -380,7 +389,10 @@ class Inspector:
                     return table
             pauses.wait(f"the stream of {self._old} does not become ENABLED")
 
-    def _plan(self, table: Members, load: str, items: int) -> list[str]:
+    def _plan(
+        self, table: Members, there: Members | None, load: str, items: int, age_s: float
+    ) -> list[str]:
+        """Return the plan, or refuse a load that outlasts the first change to replay, which is `age_s` old."""
         view, shards = stream_of(table), 0
         if view is not None:
             listing = Stream(self._source, table["LatestStreamArn"]).list_shards()
@@ -393,12 +405,14 @@ class Inspector:
             view is None or view.startswith("NEW_"),
             self._source.is_aws,
             self._target.is_aws,
+            there,
         )
-        if load == "scan":
-            seconds = plans.scan_seconds(work, self._options)
-            if seconds > self._options.intervals.reach_s:
-                raise CommandFailed(
-                    f"the scan of {self._old} would take {duration(seconds)} at its pace, longer than"
-                    " the stream keeps changes: raise --read-units or --rate, or load with --from-export"
-                )
+        reach_s = self._options.intervals.reach_s
+        # If that change is gone already, no pace helps, and the replicator reports the gap.
+        left_s = reach_s - age_s if age_s < reach_s else reach_s
+        if load and (limit := plans.load_limit(work, self._options)).seconds > left_s:
+            raise CommandFailed(
+                f"the load of {self._new} would take {duration(limit.seconds)} at {limit.cause}, longer than"
+                f" the stream keeps changes for it ({duration(left_s)}): {limit.remedy}"
+            )
         return plans.plan_lines(work, self._options, read_prices(shipped_text()))

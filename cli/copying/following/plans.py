@@ -4,7 +4,14 @@ import math
 from typing import Final, NamedTuple
 
 from cli.client.definitions import Members
-from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES, default_units, provisioned_units
+from cli.client.pacing import (
+    READ_UNIT_BYTES,
+    WRITE_UNIT_BYTES,
+    capacity_of,
+    default_units,
+    provisioned_units,
+)
+from cli.copying.capacity import bottleneck
 from cli.copying.following.options import Options
 from datamodel import formatting
 from services.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
@@ -25,6 +32,7 @@ class Work(NamedTuple):
         items: The items that are left to load.
         open_shards: The stream's open shards, at least one.
         has_images: Whether the stream's records have the new images.
+        there: The target's description; None if the run creates it, which is on demand.
     """
 
     table: Members
@@ -34,6 +42,7 @@ class Work(NamedTuple):
     has_images: bool
     is_from_aws: bool
     is_to_aws: bool
+    there: Members | None = None
 
 
 def scan_pace(table: Members, options: Options) -> int:
@@ -41,24 +50,53 @@ def scan_pace(table: Members, options: Options) -> int:
     return options.read_units or default_units(table, "Read")
 
 
-def scan_seconds(work: Work, options: Options) -> float:
-    """Return the least time that the scan takes at its pace."""
-    by_reads = _bytes_of(work) / READ_UNIT_BYTES / scan_pace(work.table, options)
-    return max(by_reads, work.items / options.rate if options.rate else 0.0)
+class Limit(NamedTuple):
+    """What keeps a load from being faster: the time that it takes by that, and two phrases for the user."""
+
+    seconds: float
+    cause: str
+    remedy: str
+
+
+def load_limit(work: Work, options: Options) -> Limit:
+    """Return the tightest of the limits that the two sides and the flags set to the load."""
+    slowest = bottleneck(work.table, _target_of(work), work.items)
+    cause = f"the {slowest.units:,} write units of {slowest.part}"
+    limits = [
+        Limit(slowest.seconds, cause, "raise them, or switch it to on demand until the switch")
+    ]
+    if options.rate:
+        limits.append(Limit(work.items / options.rate, f"--rate {options.rate}", "raise it"))
+    if work.load == "scan":
+        units = min(scan_pace(work.table, options), capacity_of(work.table, "Read"))
+        remedy = "raise --read-units within the source's capacity, or load with --from-export"
+        seconds = _bytes_of(work) / READ_UNIT_BYTES / units
+        limits.append(Limit(seconds, f"{units:,} read units of the source", remedy))
+    return max(limits)
+
+
+def _target_of(work: Work) -> Members:
+    """Return the target's description, or the source's as it would be on demand."""
+    return work.there or work.table | {"BillingModeSummary": {"BillingMode": "PAY_PER_REQUEST"}}
 
 
 def plan_lines(work: Work, options: Options, prices: PriceList) -> list[str]:
     """Return what the run will read and cost, as sentences for the user."""
     lines, size = [], _bytes_of(work)
     if work.load == "scan":
-        seconds = scan_seconds(work, options)
         lines.append(
             f"will scan about {work.items:,} items ({formatting.size(size)}) at up to"
             f" {scan_pace(work.table, options):,} read units a second"
-            + (f", which takes {formatting.duration(seconds)} or more" if seconds >= 1 else "")
         )
     elif work.load == "export":
         lines.append(f"will load {work.items:,} lines of exports, and scan nothing")
+    if work.load and (limit := load_limit(work, options)).seconds >= 1:
+        lines[-1] += f", which takes {formatting.duration(limit.seconds)} or more at {limit.cause}"
+    here, there = (capacity_of(each, "Write") for each in (work.table, _target_of(work)))
+    if there < here:
+        lines.append(
+            f"the target has {there:,} write units, fewer than the source, so it may fall behind"
+        )
     reads = (
         "" if work.has_images else ", and each changed item from the table, as it has no new images"
     )

@@ -253,7 +253,8 @@ class AwkwardSource:
 
     def _update_table(self, request):
         served = {"TableName", "StreamSpecification", "DeletionProtectionEnabled"}
-        assert set(request) <= served, "the awkward source lacks this"
+        capacity = {"BillingMode", "ProvisionedThroughput"}
+        assert set(request) <= served | capacity, "the awkward source lacks this"
         table = self.table(request["TableName"])
         if table.status != "ACTIVE":
             raise errors.ResourceInUseError(
@@ -264,6 +265,9 @@ class AwkwardSource:
                 table.enable_stream(wish["StreamViewType"], self.quirks.changing_s)
             else:
                 table.disable_stream(self.quirks.changing_s)
+        table.definition = table.definition | {
+            name: request[name] for name in capacity & set(request)
+        }
         if "DeletionProtectionEnabled" in request:
             settings.protect(self, table, request["DeletionProtectionEnabled"])
         return {"TableDescription": table.described()}
