@@ -61,8 +61,9 @@ def no_stretch_cluster(region: str) -> ValidationError:
 def no_stretch_row(name: str) -> ValidationError:
     """Return the error for a replica whose table the stretch cluster does not have."""
     return ValidationError(
-        f"The stretch cluster does not have the strong table {name}. Check --stretch-catalog, recover the "
-        "stretch cluster, or remove this replica with DeleteTable."
+        f"The stretch cluster does not have the strong table {name}. Check --stretch-catalog, or restore the "
+        "stretch cluster. Otherwise restore the table under another name, and then remove this replica with "
+        "DeleteTable."
     )
 
 

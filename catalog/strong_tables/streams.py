@@ -208,7 +208,8 @@ def check_no_destinations(table: TableDescription, region: str) -> None:
     if any(label.startswith(DESTINATIONS) for label in labels):
         raise ValidationError(
             f"{INVALID}MultiRegionConsistency of table {table.name} cannot change while it has a Kinesis streaming "
-            f"destination in {region}. Disable the destination first, and enable it again afterwards."
+            f"destination in {region}. Disable the destination first, once it has caught up, and enable it again "
+            "afterwards."
         )
 
 

@@ -58,7 +58,9 @@ def troubles_in_region(
         if is_expected and not belong_together(own, stretch_tables.get(name)):
             yield Trouble(
                 "the stretch cluster does not have a strong table of this region",
-                "Check --stretch-catalog, or restore the stretch cluster. DeleteTable gives the table up.",
+                "Check --stretch-catalog, or restore the stretch cluster. Otherwise restore the table first, under "
+                "another name, and give it up with DeleteTable afterwards. The stretch cluster's store may have a "
+                "newer archive than this region's; see docs/run/strong-tables.md#after-quorate-recover.",
                 name,
             )
     for name, stretch in sorted(stretch_tables.items()):
@@ -106,6 +108,6 @@ def _failed_members(stretch_tables: Mapping[str, TableDescription]) -> Iterator[
             if member.status == "CREATION_FAILED":
                 yield Trouble(
                     f"{member.region} cannot serve a strong table, because it has another table of that name",
-                    "Delete that table. The replica then appears by itself.",
+                    "Back that table up, and then delete it. The replica then appears by itself.",
                     name,
                 )

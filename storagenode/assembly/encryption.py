@@ -33,6 +33,8 @@ RENEW_AGAIN_S: Final = 10.0
 """The pause after a file of the held log could be neither rewritten nor given up."""
 POLL_S: Final = 0.02
 """Seconds between looks whether retired segments of the log are gone."""
+_DELETE_LATER: Final = "delete that once `quorate wait` has returned"
+"""The advice for data that was set aside. Until the disk is rebuilt, it may be needed for a majority."""
 
 
 class Encryption(Feature):
@@ -170,7 +172,7 @@ class Encryption(Feature):
         del context
         left = self._erasures.why_unfinished(request.table_id)
         for path, _ in self._core.disk.keys_set_aside():
-            left = left or f"may have its old keys in {path}: delete that"
+            left = left or f"may have its old keys in {path}: {_DELETE_LATER}"
         return control_pb2.ErasePlainKeysResponse(
             node_id=self._core.presence.identity.node_id, left=left
         )
@@ -182,7 +184,7 @@ class Encryption(Feature):
         del context
         left = self._purges.why_unfinished(request.table_id, request.token)
         for path, _ in self._core.disk.keys_set_aside():
-            left = left or f"may have the items in {path}: delete that"
+            left = left or f"may have the items in {path}: {_DELETE_LATER}"
         node_id = self._core.presence.identity.node_id
         return control_pb2.PurgeTableResponse(node_id=node_id, left=left)
 
@@ -250,11 +252,11 @@ class Encryption(Feature):
             with suppress(DamagedDirectory):
                 aside = KeyFile() if content is None else decode_key_file(content)
                 if not aside.converted:
-                    note = f"has plain data in {path}: delete that"
+                    note = f"has plain data in {path}: {_DELETE_LATER}"
                     return replace(state, generation=0, hidden=0, note=note)
                 if file.hidden and not aside.hidden:
                     state = replace(
-                        state, hidden=0, note=f"has readable keys in {path}: delete that"
+                        state, hidden=0, note=f"has readable keys in {path}: {_DELETE_LATER}"
                     )
         return state
 

@@ -356,8 +356,8 @@ class Planner:
         strangers = [table.name for table in there if table.table_id not in restored]
         if strangers and not remarks.skips_existing:
             raise Refused(
-                f"these tables exist already: {some(strangers)}. Delete them, or pass --skip-existing to "
-                "leave them as they are"
+                f"these tables exist already: {some(strangers)}. Pass --skip-existing to leave them as they "
+                "are, or back them up and then delete them"
             )
         if ours:
             remarks.notes.append(f"An earlier run has restored these tables: {some(ours)}.")

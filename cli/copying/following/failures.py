@@ -5,7 +5,8 @@ from typing import Final
 from cli.base.failures import CommandFailed
 
 START_OVER: Final = (
-    "To start over, run the same command once with --forget, and empty or delete the target's table"
+    "To start over, run the same command once with --forget. Back up the target's table, which may have the last"
+    " copy of some items, and then empty or delete it"
 )
 
 

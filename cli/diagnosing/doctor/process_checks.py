@@ -55,7 +55,10 @@ def check_sync(examination: Examination, limits: Thresholds) -> Iterator[Verdict
     slowest_s = 0.0
     for name, disk in disks:
         if disk.is_stuck:
-            advice = "Read the kernel's log for errors of the disk, and replace it if it fails."
+            advice = (
+                "Read the kernel's log for errors of the disk. If it fails, replace it, and keep the old one until "
+                "`quorate wait` has returned."
+            )
             yield Finding(name, "its disk does not finish a sync", advice)
         elif disk.error:
             advice = "Let the node's user write to the data directory, and free space on its disk."

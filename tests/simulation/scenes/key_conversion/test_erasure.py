@@ -135,6 +135,7 @@ def test_the_job_waits_until_a_damaged_directory_is_deleted():
             work.convert()
             reason = (
                 f"storage node {node.name} may have its old keys in data/damaged-1: delete that"
+                " once `quorate wait` has returned"
             )
             work.regions.until(lambda: work.reason() == reason)
             work.regions.run(10.0)

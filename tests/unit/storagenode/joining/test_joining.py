@@ -124,7 +124,7 @@ def test_only_a_replica_that_was_not_moved_away_is_reported_as_lost(make, caplog
         rig.node._engine.write([(group_key(CLOSED, 0), b"\x01")])
     rig.find(rig.belong(1))
     assert not rig.node.replicas
-    assert ("empty the data directory" in caplog.text) != was_moved
+    assert ("move the data directory aside" in caplog.text) != was_moved
 
 
 def test_a_node_without_a_part_in_the_catalog_only_learns_where_it_is(make):
