@@ -3,6 +3,7 @@
 The source is called the old side here, and the target the new side. The way back is a switch like any other.
 
     procedure.py     the steps, their order, and what a failure in each leaves behind; read it first
+    fallback.py      the switch back while the side that is written is down
     rehearsal.py     what is tried and compared while the writers still run
     sameness.py      compares the tables' definitions and settings, up to the commit
     pause.py         what is waited for and checked while the writers are stopped

@@ -4,7 +4,7 @@ The notes lie in the replicators' rows at the new side, one for each table. Each
 """
 
 from collections.abc import Mapping
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import Final
 
 import msgspec
@@ -28,6 +28,14 @@ class Step(StrEnum):
     SWITCHED = "switched"
     MOVED = "moved"
     DONE = "done"
+
+
+class Written(Enum):
+    """The side that may be written, as far as this run knows."""
+
+    UNKNOWN = auto()
+    OLD = auto()
+    NEW = auto()
 
 
 HOLD: Final = "a switch is unfinished"

@@ -158,14 +158,8 @@ class Pair:
 
     @property
     def has_unanswered_writes(self) -> bool:
-        """Whether a write of a replicator may still arrive at the new side. See `following/unanswered.py`."""
-        suspect_keys = self.row.state.suspect_keys or SuspectKeys()
-        return bool(
-            suspect_keys.keys
-            or suspect_keys.has_more_keys
-            or suspect_keys.crashed_in
-            or self.row.suspects
-        )
+        """Whether a write of a replicator may still arrive at the new side."""
+        return has_unanswered_writes(self.row)
 
     def check_answered(self) -> None:
         """Refuse the switch if there is such a write."""
@@ -228,6 +222,14 @@ def is_followed_back(old: Endpoint, new: Endpoint, tables: Sequence[str]) -> boo
     with suppress(CommandFailed):
         return all(is_filled(name) for name, _ in name_pairs(old, tables))
     return False
+
+
+def has_unanswered_writes(row: Row) -> bool:
+    """Return whether a row tells of a replicator's write that may still arrive. See `following/unanswered.py`."""
+    suspect_keys = row.state.suspect_keys or SuspectKeys()
+    return bool(
+        suspect_keys.keys or suspect_keys.has_more_keys or suspect_keys.crashed_in or row.suspects
+    )
 
 
 def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CommandFailed:

@@ -62,6 +62,11 @@ def add_switch(commands: Any) -> None:
         "--ignore-unanswered",
         "do not wait out the follower's writes that had no answer; one that arrives late can undo a client's write",
     )
+    add_consent(
+        parser,
+        "--abandon-changes",
+        "the source is down: go back to the target without it, and lose the writes that were not followed back",
+    )
     add_ignore_late_writes(parser)
     add_skip_refused(parser)
     add_leave_out(parser)
@@ -102,6 +107,8 @@ def add_switch(commands: Any) -> None:
 def _switch(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
     if flags.quiet_for >= flags.timeout:
         parser.error("--timeout must be longer than --quiet-for")
+    if flags.abandon_changes and not flags.tables:
+        parser.error("--abandon-changes needs the tables' names, since the source is not asked")
     # The other commands start faster without this import.
     from cli.copying.switching.running import run_switch
 

@@ -18,30 +18,37 @@ Invariants:
 - At the commit, no replicator runs in either direction. The stored positions for the way back precede every write
   of a client at the new side.
 - At the commit, no write of a replicator can still arrive, unless the user has waived that.
-- Each step after the commit can be repeated.
+- Each step after the commit can be repeated, unless the clients have fallen back since (`fallback.py`).
 """
 
 import secrets
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from enum import Enum, auto
 from typing import Final
 
 from msgspec.structs import replace
 
 from cli.base.failures import CommandFailed
-from cli.client.endpoints import Endpoint, Refused
-from cli.client.replicator_state import StateTable
+from cli.client.endpoints import Endpoint, Refused, RetryTimeout
+from cli.client.replicator_state import Row, StateTable
 from cli.client.staging import remove_mark
-from cli.client.tables import expiry_attribute
+from cli.client.tables import describe, expiry_attribute
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.settings import Setting
-from cli.copying.switching import journal, late_writes, rehearsal, sameness, settings, stray_writes
+from cli.copying.switching import (
+    fallback,
+    journal,
+    late_writes,
+    rehearsal,
+    sameness,
+    settings,
+    stray_writes,
+)
 from cli.copying.switching.clients import Clients
-from cli.copying.switching.journal import HOLD, Note, Step
+from cli.copying.switching.journal import HOLD, Note, Step, Written
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import UNANSWERED, Pair, read_row, unfinished_opposite
 from cli.copying.switching.pause import Pause, await_all, for_all, sleep
@@ -57,14 +64,6 @@ ENDING_S: Final = 2.0
 """About what the pause takes after the last drain, to compare keys and end the replicators, between continents."""
 GIVE_UP_S: Final = 5.0
 """How long a request is repeated while the switch is given up. Stopped writers wait for the first one."""
-
-
-class Written(Enum):
-    """The side that may be written, as far as this run knows."""
-
-    UNKNOWN = auto()
-    OLD = auto()
-    NEW = auto()
 
 
 class Superseded(CommandFailed):
@@ -114,6 +113,7 @@ class Switch:
         reached = self._inspect()
         if reached is None or reached.step is Step.BEGUN:
             self._switch()
+            self._refuse_fallen_back()  # the commit may have waited through an outage
             reached = replace(self._note, step=Step.SWITCHED)
         else:
             self._note, self.has_way_back = reached, reached.has_way_back
@@ -125,11 +125,16 @@ class Switch:
         findings = []
         if reached.step is not Step.DONE:
             findings = self._finish()
+        for pair in (each for each in self._pairs if each.row.is_abandoned):
+            for line in fallback.lost_writes(self._old, self._new, pair, self._options.replicator):
+                self._say(line)
+                findings.append(line)
         # Also if DONE was found: a crash may have left it in only some of the rows.
         self._write_notes(Step.DONE)
         if self.has_way_back:
             for pair in self._pairs:
-                StateTable(self._old).swap_note(pair.old_name, HOLD, "")
+                if not StateTable(self._old).swap_note(pair.old_name, HOLD, ""):
+                    self._refuse_fallen_back()
         return findings
 
     @property
@@ -204,9 +209,16 @@ class Switch:
         for name, row in rows.items():
             if row.note == HOLD:
                 raise unfinished_opposite(self._old, self._new, name)
+            if row.is_abandoned and not fallback.is_finished(name, row):
+                raise fallback.unfinished(name, self._new.url)
         reached = journal.reached({n: journal.decode(n, row.note) for n, row in rows.items()})
-        if reached is not None and reached.step in (Step.SWITCHED, Step.MOVED):
-            self.written = Written.NEW  # known even if the old side does not answer
+        if reached is None or reached.step is Step.BEGUN:
+            self._check_answers(rows)
+        else:
+            if reached.step is not Step.DONE or all(row.is_abandoned for row in rows.values()):
+                self.written = Written.NEW  # known even if the old side does not answer
+            self.has_way_back = reached.has_way_back
+            self._refuse_fallen_back()
         self._pairs = [
             Pair(self._old, self._new, each, rows[each[1]], self._options.replicator.leave_out)
             for each in self._names
@@ -214,6 +226,34 @@ class Switch:
         if reached is not None and reached.step is not Step.BEGUN:
             self.written = Written.NEW
         return reached
+
+    def _check_answers(self, rows: Mapping[str, Row]) -> None:
+        """If the old side is silent and the clients can fall back, say how. Only the user knows if it is down."""
+        try:
+            describe(self._old, self._names[0][0])
+        except RetryTimeout as silence:
+            if not all(fallback.is_way_back(self._new, name, row) for name, row in rows.items()):
+                raise
+            raise CommandFailed(
+                f"{silence}. Check --from, or wait. If that side is down, {fallback.FLAG} goes back without it,"
+                " and loses its last writes"
+            ) from None
+
+    def _refuse_fallen_back(self) -> None:
+        """After the commit, raise `CommandFailed` if the old side tells that the clients have fallen back to it."""
+        rows: dict[str, Row] = {}
+        if self.has_way_back:
+            with suppress(CommandFailed):  # the clients do not wait for an old side that is down
+                rows = {name: read_row(self._impatient(self._old), name) for name, _ in self._names}
+        if names := [name for name, row in rows.items() if row.is_abandoned]:
+            is_known = all(fallback.is_finished(name, row) for name, row in rows.items())
+            self.written = Written.OLD if is_known else Written.UNKNOWN
+            self._has_claimed = False  # nothing is left to give up
+            raise CommandFailed(
+                f"the clients have fallen back to {', '.join(names)} at {self._old.url}, so {self._new.url} is"
+                " out of date. The switch with the sides exchanged names the writes that only it has. To move"
+                " again, save those, run `quorate copy --follow --forget`, delete the table there, and follow anew"
+            )
 
     def _switch(self) -> None:
         """Do all steps up to the commit."""

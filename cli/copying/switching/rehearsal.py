@@ -153,6 +153,12 @@ def compare_first(
 ) -> None:
     """Compare all items, or a sample. The pause compares only those that have changed last."""
     is_whole = not options.compares_sample
+    suspect_keys = pair.row.state.suspect_keys
+    if not is_whole and suspect_keys and suspect_keys.needs_comparison:
+        raise CommandFailed(
+            f"the follower of {pair.new_name} could not make sure that every item is right, and a sample does"
+            " not show that: leave out --compare-first sample"
+        )
     if pair.has_unanswered_writes:
         say(f"warning: {UNANSWERED}")
     if is_whole:

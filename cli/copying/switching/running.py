@@ -3,6 +3,7 @@
 import argparse
 import json
 import shlex
+import threading
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +15,7 @@ from cli.base.escaping import printable
 from cli.base.failures import EXIT_INCOMPLETE, CommandFailed, Stopped
 from cli.base.messages import tell
 from cli.base.signals import interruptible
-from cli.client.choosing import announce_writes, open_sides
+from cli.client.choosing import announce_writes, open_side, open_sides
 from cli.client.endpoints import Endpoint
 from cli.client.tables import name_pairs
 from cli.copying.following import options as following
@@ -22,9 +23,11 @@ from cli.copying.following.running import follow
 from cli.copying.following.starting import answering_sides
 from cli.copying.protections import PAUSE
 from cli.copying.switching.clients import Clients
+from cli.copying.switching.fallback import Fallback
+from cli.copying.switching.journal import Written
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import is_followed_back
-from cli.copying.switching.procedure import Switch, Written
+from cli.copying.switching.procedure import Switch
 from cli.copying.switching.stray_writes import StrayWrites
 from cli.copying.switching.time_to_live import keep_trying
 
@@ -98,6 +101,8 @@ def _run(
     )
     with ExitStack() as stack:
         try:
+            if flags.abandon_changes:
+                return _without_old_side(flags, environment, options, clients, err, complain)
             # Only a run that has nothing left to do but follow back waits for a side. No writers wait for that one.
             follows = not (flags.dry_run or flags.no_follow)
             with interruptible():
@@ -153,6 +158,47 @@ def _run(
         return EXIT_UNFINISHED if code in (1, EXIT_INCOMPLETE) else code, Written.NEW
 
 
+def _without_old_side(
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    options: Options,
+    clients: Clients,
+    err: TextIO,
+    complain: Callable[[str], None],
+) -> tuple[int, Written]:
+    """Fall back. The old side is not even opened, since asking for its region or its key could hang."""
+    with open_side("to", flags, environment, threading.Event(), err) as new, interruptible():
+        names = _names(new, flags.tables)  # which are given, so it lists none
+        procedure = Fallback(flags.source, new, names, options, clients)
+        if flags.dry_run:
+            return _preview(procedure, complain), procedure.written
+        announce_writes(new, flags, err)
+        return fall_back(procedure, flags.source, new, clients, complain), procedure.written
+
+
+def fall_back(
+    procedure: Fallback,
+    old_place: str,
+    new: Endpoint,
+    clients: Clients,
+    complain: Callable[[str], None],
+) -> int:
+    """Run a fallback, say which side may be written, and return the exit code."""
+    try:
+        procedure.run()
+    except CommandFailed as error:
+        complain(str(error))
+    except (KeyboardInterrupt, Stopped):
+        complain("interrupted")
+    else:
+        clients.say(f"DONE: write only at {new.url}.")
+        return 0
+    code = _tell_failure(procedure.written, old_place, new.url, clients)
+    if procedure.written is Written.OLD:
+        _resume(clients, complain)
+    return code
+
+
 def finish_time_to_live(
     procedure: Switch, new: Endpoint, say: Callable[[str], None], complain: Callable[[str], None]
 ) -> bool:
@@ -173,7 +219,7 @@ def finish_time_to_live(
     return False
 
 
-def _preview(procedure: Switch, complain: Callable[[str], None]) -> int:
+def _preview(procedure: Switch | Fallback, complain: Callable[[str], None]) -> int:
     try:
         procedure.preview()
     except (CommandFailed, KeyboardInterrupt) as error:
@@ -210,27 +256,38 @@ def switch(
                 complain(line)
         with suppress(KeyboardInterrupt):  # a second one leaves it unknown
             procedure.give_up()
-        if procedure.written is Written.UNKNOWN:
-            clients.say(_UNKNOWN)
-            return EXIT_UNKNOWN
-        if procedure.written is Written.NEW:
-            clients.say(
-                f"SWITCHED, but not finished: write only at {new.url}. See to the above, and run the same command"
-                " again."
-            )
-            return EXIT_UNFINISHED
-        clients.say(f"NOT SWITCHED: write only at {old.url}.")
-        _go_on_as_before(procedure, clients, complain)
-        return EXIT_NOT_SWITCHED
+        code = _tell_failure(procedure.written, old.url, new.url, clients)
+        if procedure.written is Written.OLD:
+            _go_on_as_before(procedure, clients, complain)
+        return code
+
+
+def _tell_failure(written: Written, old_url: str, new_url: str, clients: Clients) -> int:
+    """Say which side may be written after a failure, and return the exit code."""
+    if written is Written.UNKNOWN:
+        clients.say(_UNKNOWN)
+        return EXIT_UNKNOWN
+    if written is Written.NEW:
+        clients.say(
+            f"SWITCHED, but not finished: write only at {new_url}. See to the above, and run the same command"
+            " again."
+        )
+        return EXIT_UNFINISHED
+    clients.say(f"NOT SWITCHED: write only at {old_url}.")
+    return EXIT_NOT_SWITCHED
+
+
+def _resume(clients: Clients, complain: Callable[[str], None]) -> None:
+    try:
+        clients.resume()
+    except (CommandFailed, KeyboardInterrupt) as error:
+        complain(f"the writers may still be stopped: {str(error) or 'interrupted'}")
 
 
 def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[str], None]) -> None:
     """Resume the writers, and then let the replicators go on. A failure of one does not prevent the other."""
-    try:
-        if procedure.may_be_paused:
-            clients.resume()
-    except (CommandFailed, KeyboardInterrupt) as error:
-        complain(f"the writers may still be stopped: {str(error) or 'interrupted'}")
+    if procedure.may_be_paused:
+        _resume(clients, complain)
     try:
         if procedure.take_back():
             clients.say("The follower had ended. Start quorate copy --follow again: it resumes.")

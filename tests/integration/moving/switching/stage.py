@@ -11,9 +11,10 @@ from cli.base.failures import CommandFailed
 from cli.client.replicator_state import StateTable
 from cli.copying.following import options as following
 from cli.copying.following.replicator import Replicator
+from cli.copying.switching.fallback import Fallback
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
-from cli.copying.switching.running import switch
+from cli.copying.switching.running import fall_back, switch
 from cli.copying.switching.stray_writes import StrayWrites
 from tests.support.awkward_source import AwkwardSource, Clock, Quirks
 from tests.support.waiting import wait_until
@@ -174,6 +175,18 @@ class Stage:
         procedure = Switch(old, new, pairs, replace(OPTIONS, **options), clients)
         with suppress(Killed):
             run.code = switch(procedure, old, new, clients, run.lines.append)
+        return run
+
+    def fall_back(self, *, is_back=True, around=None, names=None, place="", **options) -> Run:
+        """Run `quorate switch --abandon-changes`."""
+        run = self.run = Run()
+        self.application.say = run.lines.append
+        source, target = self.sides[:: -1 if is_back else 1]
+        place, new = place or source.url, target.endpoint(around=around)
+        pairs = [(name, name) for name in names or self.names]
+        procedure = Fallback(place, new, pairs, replace(OPTIONS, **options), self.application)
+        with suppress(Killed):
+            run.code = fall_back(procedure, place, new, self.application, run.lines.append)
         return run
 
     def has_all(self, side):

@@ -1,74 +1,23 @@
 """Writes to the old side while it is followed back: a stranger's end the follower, and its own never do."""
 
-import json
-import threading
-from dataclasses import replace
-
 import pytest
 
-from cli.base.failures import CommandFailed
 from cli.client.replicator_state import StateTable
 from cli.copying.comparing.comparison import Comparison, Options
-from cli.copying.following.replicator import Replicator
 from cli.copying.switching.stray_writes import StrayWrites
-from tests.integration.moving.switching.stage import PATIENCE_S, QUIRKS, REPLICATOR, SPEED, Stage
+from tests.integration.moving.switching.stage import (
+    PATIENCE_S,
+    QUIRKS,
+    Stage,
+    once,
+)
+from tests.integration.moving.switching.way_back import WAY_BACK, WayBack, writes_items
 from tests.support.awkward_source import FRIENDLY
 from tests.support.waiting import wait_until
 
 NAMES = "orders", "orders"
 STRAY = {"pk": {"S": "stray"}}
 LATE_S = 100
-"""After so long, no record can be an earlier follower's."""
-WAY_BACK = replace(
-    REPLICATOR, intervals=replace(REPLICATOR.intervals, lease_s=PATIENCE_S * SPEED, ready_lag_s=5)
-)
-
-
-class WayBack:
-    """A follower from the new side to the old, with the watch."""
-
-    def __init__(self, stage):
-        self.failure, self._stage, self._stop = "", stage, threading.Event()
-        sides = stage.new.endpoint(self._stop), stage.old.endpoint(self._stop)
-        watch = StrayWrites(*sides, NAMES, WAY_BACK)
-        self._replicator = Replicator(*sides, NAMES, WAY_BACK, lambda _: None, watch=watch)
-        self._thread = threading.Thread(target=self._run)
-
-    def __enter__(self):
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self._stop.set()
-        self._thread.join()
-
-    def _run(self):
-        try:
-            self._replicator.run()
-        except CommandFailed as error:
-            self.failure = str(error)
-
-    def await_failure(self):
-        return wait_until(lambda: self.failure, PATIENCE_S, "the follower fails", 0.005)
-
-    def await_watched(self):
-        """Wait until the stored positions have passed every record that the old stream has now."""
-        states, now = StateTable(self._stage.old.endpoint()), self._stage.clock.now_s()
-
-        def has_passed():
-            assert not self.failure, self.failure
-            shards = json.loads(states.read_text("orders:watch"))["shards"].values()
-            return all(
-                each.get("is_done") or each.get("current_at", 0) > now + 2 for each in shards
-            )
-
-        wait_until(has_passed, PATIENCE_S, "the old stream is watched up to now", 0.005)
-
-    def follow_writes(self):
-        for _ in range(3):
-            self._stage.application.write()
-            self._stage.await_all(self._stage.old)
-        self.await_watched()
 
 
 @pytest.mark.parametrize("view", ["NEW_IMAGE", "KEYS_ONLY"])
@@ -95,14 +44,57 @@ def test_own_writes_pass_through_faults_and_restarts_and_a_strangers_fails_each_
 
 
 @pytest.mark.parametrize("write", ["put", "delete"])
-def test_a_write_while_nobody_followed_is_named_although_it_is_overwritten(write):
+def test_a_write_while_nobody_followed_is_named_and_not_overwritten(write):
     with Stage(quirks=FRIENDLY) as stage:
         stage.old.tables["orders"].put(STRAY | {"by": {"S": "the application"}})
         assert stage.switch().code == 0
         stage.clock.advance(LATE_S)
         getattr(stage.old.tables["orders"], write)(STRAY)
         stage.new.tables["orders"].put(STRAY | {"by": {"S": "a client"}})
+        items = stage.old.tables["orders"].items()
         with WayBack(stage) as back:
+            assert '{"pk":{"S":"stray"}}' in back.await_failure()
+        assert stage.old.tables["orders"].items() == items
+
+
+def test_a_write_between_the_look_and_the_followers_write_is_named_once():
+    def slip_in(deliver):
+        stage.old.tables["orders"].put(STRAY | {"by": {"S": "a stranger"}})
+        return deliver()
+
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.application.after = lambda _: setattr(stage.application, "write", lambda: None)
+        assert stage.switch().code == 0
+        stage.new.tables["orders"].put(STRAY)
+        stage.application.items["orders"]["stray"] = STRAY
+        with WayBack(stage, once(writes_items, slip_in)) as back:
+            assert '{"pk":{"S":"stray"}}' in back.await_failure()
+        with WayBack(stage) as back:
+            back.follow_writes()
+
+
+@pytest.mark.parametrize("remedy", ["repair", "waiver"])
+def test_a_stray_write_to_an_item_that_keeps_changing_can_be_given_up(remedy):
+    def change(number):
+        item = stage.application.items["orders"]["stray"] = STRAY | {"n": {"N": str(number)}}
+        stage.new.tables["orders"].put(item)
+
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        change(1)
+        stage.old.tables["orders"].put(STRAY)
+        with WayBack(stage) as back:
+            assert '{"pk":{"S":"stray"}}' in back.await_failure()
+        if remedy == "repair":
+            sides = stage.new.endpoint(), stage.old.endpoint()
+            assert Comparison(*sides, NAMES, Options(lag_s=0, repairs=True)).of_tables().repaired
+        else:
+            with WayBack(stage, ignore_late_writes=True) as back:
+                back.await_all()
+        change(2)
+        with WayBack(stage) as back:
+            back.follow_writes()
+            stage.old.tables["orders"].put(STRAY)
             assert '{"pk":{"S":"stray"}}' in back.await_failure()
 
 

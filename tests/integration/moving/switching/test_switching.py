@@ -3,9 +3,10 @@
 import threading
 
 import pytest
+from msgspec.structs import replace
 
 from cli.base.failures import CommandFailed
-from cli.client.replicator_state import StateTable
+from cli.client.replicator_state import StateTable, SuspectKeys
 from cli.copying.comparing.comparison import Comparison
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from datamodel.errors import InternalServerError, ValidationError
@@ -399,3 +400,13 @@ def test_stopped_writers_go_back_if_a_write_of_the_follower_may_still_arrive(whe
         assert_not_switched(stage, stage.switch(around=around), "give --ignore-unanswered")
         assert (run := stage.switch(ignores_unanswered=True)).code == 0, run.text
         assert "warning: writes of the follower had no answer" in run.text
+
+
+def test_a_sample_does_not_stand_in_for_the_comparison_that_the_follower_asks_for():
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.stop_following()
+        row = stage.row(stage.new)
+        state = replace(row.state, suspect_keys=SuspectKeys(needs_comparison=True))
+        assert StateTable(stage.new.endpoint()).take("orders", row, "", 1, 0.0, state)
+        assert_not_switched(stage, stage.switch(compares_sample=True), "a sample does not show")
+        assert stage.switch().code == 0
