@@ -49,6 +49,7 @@ RUN_BY_OTHERS = {
     "local-cluster.md": ["cluster/backups/test_lost_directory.py"],
     "many-items.md#changing-the-schema": ["local/items/test_manual.py"],
     "migrations.md#check-your-data": ["cluster/api/test_sdk_clients.py"],
+    "moving.md#fall-back-while-quorate-is-down": ["local/moving/test_falling_back.py"],
     "moving.md#moving-from-aws-and-back": ["cluster/moving/test_there_and_back.py"],
     "moving.md#permissions": ["local/moving/test_follow_command.py"],
     "production.md": ["docs/test_tutorial.py"],

@@ -275,11 +275,15 @@ def lost_writes(old: Endpoint, new: Endpoint, pair: Pair, options: following.Opt
             f"the stream of {place} no longer tells which writes were lost. `quorate compare` names the items"
             " that differ, with those that were written since"
         ]
+    # The positions have passed these, and a side may refuse even to read them.
+    skipped = {value_of(key): key for key in pair.row.state.skipped_keys}
+    keys = {value: key for value, key in keys.items() if value not in skipped}
     at_old, at_new = (
         read_items(Table(side, name), keys.values())
         for side, name in ((old, pair.old_name), (new, pair.new_name))
     )
     lost = [key for value, key in keys.items() if at_old[value] != at_new[value]]
+    lost += skipped.values()
     if not lost:
         return []
     return [

@@ -123,7 +123,7 @@ class OwnWrites:
         with self._lock:
             self.changes += 1
             for mark in marks:
-                sent = self._sent[mark] = self._sent.pop(mark, None) or _Sent()
+                sent = self._sent[mark] = self._sent.pop(mark, _Sent())
                 sent.records += records
                 sent.under_way += under_way
                 sent.at = now

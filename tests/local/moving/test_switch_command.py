@@ -96,6 +96,7 @@ def test_a_switch_that_goes_wrong_in_each_way_and_is_run_again(tmp_path):
         "--no-follow --metrics 9000",
         "--timeout 5 --quiet-for 5",
         "--timeout nan",
+        "--abandon-changes",
     ],
 )
 def test_flags_that_contradict_each_other_are_refused(flags):

@@ -12,6 +12,7 @@ from cli.client.replicator_state import StateTable
 from cli.copying.following.running import forget
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.switching.journal import HOLD
+from datamodel.errors import ValidationError
 from tests.integration.moving.switching.stage import (
     PATIENCE_S,
     REPLICATOR,
@@ -330,3 +331,16 @@ def test_whatever_comes_before_no_write_is_taken_for_stray_overwritten_or_lost_u
         assert stage.fall_back(ignores_unanswered=True).code == 0
         assert items_at(stage.old) == expected
         assert sorted(lost_keys(stage.switch(is_back=True))) == sorted(key for _, key in lost)
+
+
+def test_an_item_that_the_follower_has_skipped_is_among_the_lost():
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.application.write = lambda: None
+        assert stage.switch().code == 0
+        stage.old.refuse("BatchWriteItem", ValidationError("This side takes no such item"))
+        stage.new.tables["orders"].put(OLDER)
+        stage.follow(stage.new, stage.old, skip_refused=True)
+        wait_until(lambda: stage.row(stage.old).state.skipped_keys, PATIENCE_S, "skipped", 0.005)
+        stage.stop_following()
+        assert stage.fall_back().code == 0
+        assert lost_keys(stage.switch(is_back=True)) == ["cart"]
