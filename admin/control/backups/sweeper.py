@@ -180,8 +180,8 @@ class Sweeper(Reconciler):
         for each in deleted:
             if not each.failure or each.expires_ms <= now_ms:
                 await self._catalog.write([remove(each)])
-        table = view.tables_by_id.get(table_id)
-        if row is not None and table is None and not row.windows and not self._backups(table_id):
+        is_needed = table_id in view.tables_by_id or self._backups(table_id)
+        if row is not None and not (is_needed or row.windows or row.period_days):
             await self._catalog.write([remove(row)])
         return row is None or row.period_days > 0 or row.successor_id > 0 or not row.windows
 

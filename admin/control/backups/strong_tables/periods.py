@@ -87,7 +87,7 @@ class RecoveryPeriods(Reconciler):
         name, known = row_name(table.table_id), period_in(archive, self._region)
         own = self._catalog.view.rows(ArchiveRow).get(name)
         if own is None and known is not None and known.days:
-            await self._adopt(table, known.days)
+            await self._adopt(table, known.days, archive.enabled_ms)
             return
         wanted = RegionPeriod(self._region, table.uuid, 0 if own is None else own.period_days)
         # A restored archive may have a period that is no region's. That must end too.
@@ -102,9 +102,12 @@ class RecoveryPeriods(Reconciler):
         changed = with_period(archive, wanted, replica_regions(stored), now_ms)
         await self._stretch.catalog.write([update(changed) if archive.version else insert(changed)])
 
-    async def _adopt(self, table: TableRow, days: int) -> None:
+    async def _adopt(self, table: TableRow, days: int, since_ms: int) -> None:
         """Switch recovery on again in a region whose catalog has lost the setting, so that the window stays."""
         now_ms = int(self._wall_clock() * 1000)
-        row = ArchiveRow(table.table_id, table.name, table.uuid, days, now_ms)
+        # The table may have become regional here since. The sweeper spares that lost window, which is then the
+        # last copy, only if recovery counts as on from before it.
+        enabled_ms = min(since_ms, now_ms) if table.is_remote else now_ms
+        row = ArchiveRow(table.table_id, table.name, table.uuid, days, enabled_ms)
         await self._catalog.write([insert(row), unchanged(table)])
         log.info("recovery of a strong table is switched on again", extra={"table": table.name})

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from admin.control.conversions import handover
+from catalog.backups import times
 from catalog.backups.rows import ArchiveRow, BackupRow
 from runtime.objects.memory import MemoryStore
 from tests.simulation.clusters.clients import definition
@@ -12,6 +13,7 @@ from tests.simulation.operator.strong.clusters import Operated
 from tests.simulation.operator.strong.play import PATCHES
 from tests.simulation.patching import mutated
 from tests.simulation.scenes.strong_tables.conversions import NEAR, TABLE, key_of
+from tests.simulation.scenes.strong_tables.test_lost_regions import status_of
 from tests.simulation.scenes.strong_tables.test_quarantine import start, stop
 from tests.simulation.strong.installation import A, B, C, Layout, three_regions
 
@@ -47,8 +49,8 @@ class Scene:
 
         def latest_s():
             shown = self.regions.must(region, "DescribeContinuousBackups", TableName=TABLE)
-            times = shown["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
-            return times["LatestRestorableDateTime"]
+            recovery = shown["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+            return recovery["LatestRestorableDateTime"]
 
         self.regions.run(2.0)
         while latest_s() <= at_s:
@@ -136,6 +138,10 @@ def test_both_pasts_outlive_a_table_that_the_stretch_cluster_has_lost(restores_f
         it.lose_strong_table(knows_row=knows_row)
         assert "Restore it first" in it.stretch.plan_text
         assert "finds it with `quorate restore --from`" in it.stretch.plan_text
+        if not knows_row:
+            assert "restore the table first" in status_of(
+                it.regions, it.regions.clusters[A].admins[0]
+            )
         if restores_first:
             assert it.restored(A, "before", "--time", str(before_s)) == {"old", "secret"}
             assert it.restored_from_stretch_store("newest") == {"old", "secret", "new"}
@@ -159,12 +165,37 @@ def test_both_pasts_outlive_a_table_that_the_stretch_cluster_has_lost(restores_f
         assert it.names(A, TABLE) == {"old", "secret"}
 
 
-def test_a_region_that_has_gone_back_keeps_the_window_that_its_catalog_has_lost():
+def test_what_is_kept_outlasts_a_master_key_but_not_the_recovery_period():
+    with scene() as it:
+        it.lose_strong_table(knows_row=True)
+        it.delete(A, B)
+        for each in (it.at[A], it.stretch):
+            each.rotate_master_key()
+            for _ in range(20):
+                it.regions.run(5.0)
+                each.destroy_what_can_go()
+                if len(each.key_file) == 1:
+                    break
+            assert len(each.key_file) == 1, str(each.quorate("encryption"))
+        it.restart_admins()
+        assert it.restored(A, "kept", "--backup", LAST) == {"old", "secret"}
+        assert it.restored_from_stretch_store("newest") == {"old", "secret", "new"}
+        with mutated(((times, "MS_PER_DAY", 1),)):
+            it.restart_admins()
+        assert not [key for key in it.keys("stretch/") if "/tables/" in key or "/archives/" in key]
+        assert not it.regions.stretch.view.rows(ArchiveRow)
+
+
+@pytest.mark.parametrize("knows_recovery", [False, True])
+def test_a_region_that_has_gone_back_keeps_the_window_that_its_catalog_has_lost(knows_recovery):
     with scene(nodes={B: 3}) as it:
         it.regions.make_strong(TABLE, A)
+        if not knows_recovery:
+            it.at[B].switch_a_node_off()
         it.switch_recovery(B, is_on=True)
         strong_s = it.write(B, "strong")
-        it.at[B].switch_a_node_off()
+        if knows_recovery:
+            it.at[B].switch_a_node_off()
         it.regions.make_regional(TABLE, B)
         it.write(B, "new")
         # The items have outlived the row in A, so a last backup there would only be an old one.
