@@ -13,7 +13,7 @@ from catalog.backups.bucket_jobs import check_prefix
 from catalog.backups.exports import ExportRow, Period, read_selection
 from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import ArchiveRow, Moment
-from catalog.backups.times import kept_from_ms, moment_at, restorable
+from catalog.backups.times import SPOILED, kept_from_ms, moment_at, restorable, spoiled_at
 from catalog.backups.wording import invalid_request, milliseconds, time_text
 from catalog.tables.table_descriptions import (
     INVALID,
@@ -183,7 +183,11 @@ def _state_at(archive: ArchiveRow, at_ms: int | None, now_ms: int) -> tuple[int,
     if moment is None:
         # AWS distinguishes the seconds around the enabling of recovery from times that are plainly wrong.
         is_plausible = kept_from_ms(archive, now_ms) - 60_000 <= at_ms <= now_ms
-        raise InvalidExportTimeError(_NOT_AVAILABLE if is_plausible else _INVALID_TIME)
+        raise (
+            _unavailable(archive, at_ms, now_ms)
+            if is_plausible
+            else InvalidExportTimeError(_INVALID_TIME)
+        )
     has_earlier_state = all(each.earliest_us != moment.at_us for each in archive.windows)
     return at_ms, replace(moment, at_us=moment.at_us - 1) if has_earlier_state else moment
 
@@ -206,7 +210,7 @@ def _end_of_period(
         raise InvalidExportTimeError(f"{difference} more than 24 hours")
     last = moment_at(archive, min(to_ms, now_ms), now_ms)
     if last is None:
-        raise InvalidExportTimeError(_NOT_AVAILABLE)
+        raise _unavailable(archive, min(to_ms, now_ms), now_ms)
     return to_ms, Moment(archive.table_id, to_ms * 1000 - 1, last.folder)
 
 
@@ -215,7 +219,7 @@ def _start_of_period(archive: ArchiveRow, from_ms: int, last: Moment, now_ms: in
     # Windows are offered from a whole second on, but the time of a full export may lie just before that.
     first = moment_at(archive, -(-from_ms // 1000) * 1000, now_ms)
     if first is None:
-        raise InvalidExportTimeError(_NOT_AVAILABLE)
+        raise _unavailable(archive, from_ms, now_ms)
     newest = archive.windows[-1].folder
     folder = first.folder or newest
     if folder != (last.folder or newest):
@@ -224,6 +228,11 @@ def _start_of_period(archive: ArchiveRow, from_ms: int, last: Moment, now_ms: in
     if from_ms < earliest_us // 1000:
         raise InvalidExportTimeError(_NOT_AVAILABLE)
     return Moment(archive.table_id, max(from_ms * 1000 - 1, earliest_us), first.folder)
+
+
+def _unavailable(archive: ArchiveRow, at_ms: int, now_ms: int) -> InvalidExportTimeError:
+    cause = f": {SPOILED}" if spoiled_at(archive, at_ms * 1000, now_ms) else ""
+    return InvalidExportTimeError(_NOT_AVAILABLE + cause)
 
 
 def _ms(seconds: float | None) -> int | None:

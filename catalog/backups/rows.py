@@ -46,11 +46,36 @@ class Window:
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """The times in (`after_us`, `until_us`], in which the partitions `groups` stamped changes with later times."""
+    """The times in (`after_us`, `until_us`], which a wrong clock has spoiled (`wrong_clocks.py`).
+
+    Attributes:
+        after_us: The last time that is right.
+        until_us: The last one that is not.
+        right_us: Stamps up to this one are from before the fault; 0 in a span of 1.0.0rc2.
+        is_narrowed: Whether `after_us` is as late as the changes in the store allow.
+        stood_us: While it is undecided whether the clock is behind: the latest time before it fell. Else 0.
+        fall_us: By how much it fell then.
+    """
 
     after_us: int
     until_us: int
-    groups: tuple[int, ...] = ()
+    right_us: int = 0
+    is_narrowed: bool = False
+    stood_us: int = 0
+    fall_us: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Leap:
+    """Two stamps of a table with no round between them: the cluster was stopped, or its clock has jumped ahead."""
+
+    from_us: int
+    to_us: int
+
+    @property
+    def length_us(self) -> int:
+        """The time between the two."""
+        return self.to_us - self.from_us
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +102,10 @@ class ArchiveRow:
         windows: The oldest first. The table's own row names the one that is being written.
         trouble: Why the newest window does not move on; empty while it does.
         periods: In the stretch cluster, what each region has set. `period_days` is the longest of them.
-        spoiled: The times that cannot be restored because a clock was ahead, the oldest first.
+        spoiled: The times that cannot be restored because a clock was wrong.
         successor_id: After a key conversion, the table's new id, whose row offers the windows (`key_conversions`).
+        leaps: The recent leaps of its stamps, the oldest first.
+        clock_us: While a span is undecided, the cluster's time at the last round; else 0.
     """
 
     table_id: int
@@ -92,6 +119,8 @@ class ArchiveRow:
     periods: tuple[RegionPeriod, ...] = ()
     spoiled: tuple[Span, ...] = ()
     successor_id: int = 0
+    leaps: tuple[Leap, ...] = ()
+    clock_us: int = 0
 
     def window(self, folder: str) -> Window | None:
         """Return the window with this folder, if the row has it."""

@@ -3,16 +3,15 @@
 from typing import Final, NamedTuple
 
 from catalog.backups.rows import ArchiveRow, Moment, Span, Window
+from catalog.backups.wrong_clocks import AHEAD_US_MAX, latest_us, span_of_fall
 from catalog.tables.table_descriptions import MS_PER_DAY
 
-AHEAD_US_MAX: Final = 65_000_000
-"""How far a stamp may lie in the future. Another region's write may be a minute ahead, and stamps follow it."""
 AFTER_CALL_MS_MAX: Final = 55_000
 """How long after a call its moment may lie: the minute that CreateBackup promises, less a margin for clocks."""
 UNANSWERED_MS: Final = 3_000
 """How long a router holds back its answer. A moment that is lost so soon is chosen again; later, its job fails."""
 SPOILED: Final = (
-    "a clock that was ahead has spoiled the times of its changes, so that state would lack writes"
+    "a wrong clock has spoiled the times of its changes, so that state could lack or gain writes"
 )
 
 
@@ -35,19 +34,21 @@ def restorable(row: ArchiveRow, now_ms: int) -> Restorable:
     window = next((each for each in reversed(row.windows) if each.latest_us), Window(""))
     earliest_ms = _earliest_ms(row, window, now_ms)
     span = spoiled_at(row, min(window.latest_us, now_ms * 1000), now_ms)
-    latest_us = window.latest_us if span is None else span.after_us
-    return Restorable(earliest_ms, max(earliest_ms, latest_us // 1000))
+    until_us = window.latest_us if span is None else span.after_us
+    return Restorable(earliest_ms, max(earliest_ms, until_us // 1000))
 
 
 def spoiled_at(row: ArchiveRow, at_us: int, now_ms: int) -> Span | None:
-    """Return the span because of which a restore to this time could lack acknowledged writes, if there is one."""
+    """Return the span because of which a restore to this time could be wrong, if there is one."""
     future_us = now_ms * 1000 + AHEAD_US_MAX
     if at_us > future_us:
         return None  # such a time was taken from the stamps, as the latest one is
-    latest_us = max((window.latest_us for window in row.windows), default=0)
-    if latest_us > future_us and all(each.until_us <= future_us for each in row.spoiled):
-        return Span(0, latest_us)  # no admin has found out yet when that began
-    return next((each for each in row.spoiled if each.after_us < at_us <= each.until_us), None)
+    spans, newest_us = row.spoiled, latest_us(row)
+    if newest_us > future_us and all(each.until_us <= future_us for each in spans):
+        # No admin has noticed that yet.
+        spans = *spans, span_of_fall(row, newest_us, now_ms * 1000) or Span(0, newest_us)
+    found = (each for each in spans if each.after_us < at_us <= each.until_us)
+    return min(found, key=lambda each: each.after_us, default=None)
 
 
 def moment_at(row: ArchiveRow, at_ms: int, now_ms: int) -> Moment | None:

@@ -112,6 +112,10 @@ SIMULATORS = {
         "operator.strong.play:simulate_recovery",
     ),
     "stamps": Simulator("restores of a table with future stamps", "scenes.clocks.stamps:simulate"),
+    "dates": Simulator(
+        "a table's past after runs with a wrong date",
+        "scenes.clocks.dates:simulate",
+    ),
     "operator": _in("operator", "all features at once, under an operator"),
     "mixed": Simulator(
         "transactions and global tables under events that the seed draws",

@@ -63,6 +63,7 @@ class Backups(Feature):
         self.store_prefix = prefix = StorePrefix(
             platform.archive_store, region, lambda: client.cluster_id
         )
+        self._acts = context.acts
         self.deletes = Deletes(prefix, platform.now, platform.registry)
         self.publisher = Publisher(prefix, self.deletes, wall_clock)
         self.reconciler = ArchiveReconciler(
@@ -128,6 +129,11 @@ class Backups(Feature):
         self._bulk_puts = BulkPutJobs(
             catalog, self.loads, steps, prefix, buckets, account_id, platform.now, wall_clock
         )
+
+    async def stop_acting(self) -> None:
+        """Let the archives reach the present, if this admin has the lease."""
+        if self._acts():
+            await self.reconciler.last_round()
 
     def handlers(self) -> dict[JobKind, Handler]:
         """The handlers, by kind of job."""

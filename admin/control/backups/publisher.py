@@ -311,7 +311,8 @@ class Publisher:
             return
         folders = [window.folder for window in row.windows]
         earliest_us = row.windows[0].earliest_us
-        listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us, row.spoiled
+        clocks = row.spoiled, row.leaps
+        listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us, clocks
         if listed != known.listed:
             key = listed_key(self._prefix.folder, table.name, table.uuid)
             await self._prefix.store.put(

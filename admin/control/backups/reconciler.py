@@ -17,7 +17,7 @@ from typing import Final, Protocol
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
-from admin.control.backups.future_stamps import spoiled_after_round
+from admin.control.backups.future_stamps import kept_spans, narrowed_spans
 from admin.control.backups.publisher import Publisher, window_of
 from admin.control.backups.store_prefix import StorePrefix
 from admin.control.jobs import NotYet, Waits
@@ -26,7 +26,9 @@ from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
-from catalog.backups.times import AHEAD_US_MAX, spoiled_at
+from catalog.backups.times import spoiled_at
+from catalog.backups.wrong_clocks import AHEAD_US_MAX, after_round
+from catalog.cluster_version import Version
 from catalog.erasures.rows import ErasureRow
 from catalog.global_tables.watching import Watch, states
 from catalog.jobs import rules_job
@@ -47,7 +49,6 @@ from runtime.cluster.catalog import (
 )
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.key_gate import key_refusal
-from runtime.objects.store import StoreError
 
 log = logging.getLogger(__name__)
 
@@ -58,6 +59,8 @@ In the first of them the partitions wait a moment for their base copies, which s
 """
 WATERMARK_S: Final = 1.5
 """How long a global table's round waits for other regions' proofs. After that it has no watermark."""
+LAST_ROUND_S: Final = 2.0
+"""How long a stopping admin waits for its last round."""
 WRITE_ATTEMPTS: Final = 5
 FENCED: Final = "a conversion has fenced the table"
 
@@ -133,6 +136,7 @@ class ArchiveReconciler(Reconciler):
             registry: Gets the metrics.
         """
         self.schedule = Schedule(interval_s, settle_s=0.0)
+        self._interval_us = int(interval_s * 1_000_000)
         self._catalog = catalog
         self._client = client
         self._partitions = partitions
@@ -204,6 +208,21 @@ class ArchiveReconciler(Reconciler):
             table = view.tables_by_id.get(row.table_id)
             if row.period_days and table is not None and not has_items_elsewhere(table):
                 self._lag.labels(row.table_name).set_function(self._lag_of(row.table_id))
+
+    async def last_round(self) -> None:
+        """Advance the open archives before this admin stops.
+
+        If the whole cluster stops, nothing else shows until when its clock was right.
+        """
+
+        async def advance(table_id: int) -> None:
+            with suppress(NotYet, CatalogUnavailable, WriteConflict):
+                await self.advance(table_id)
+
+        ids = [table.table_id for table in self._catalog.view.tables.values() if table.archive]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LAST_ROUND_S):
+                await asyncio.gather(*map(advance, ids))
 
     async def _watermark(self, table_id: int) -> Watermark | None:
         view = self._catalog.view
@@ -404,7 +423,7 @@ class ArchiveReconciler(Reconciler):
         awaits_copy: bool = False,
     ) -> Advanced:
         groups = [row.group for row in self._catalog.view.partitions(table.table_id)]
-        erased_us = self._erased_us.get(table.name, 0)
+        erased_us, asked_s = self._erased_us.get(table.name, 0), self._wall_clock()
         reports = await self._rounds.reports(
             groups, at_us, watermark=watermark, erased_us=erased_us, awaits_copy=awaits_copy
         )
@@ -422,7 +441,7 @@ class ArchiveReconciler(Reconciler):
         if is_broken or self._publisher.have_reported(table) & (reports.keys() - ours.keys()):
             await self._open_window(table, "a partition has dropped changes, or was set back")
             raise Waits("the archive begins anew")
-        row = await self._note_future_stamps(table.table_id, ours)
+        row = await self._note_wrong_clocks(table, ours, asked_s)
         published = await self._publisher.publish(table, row, ours)
         if published.is_lost:
             await self._open_window(table, published.trouble)
@@ -444,21 +463,29 @@ class ArchiveReconciler(Reconciler):
             max((each.archived.begun_us for each in ours.values() if each.archived), default=0),
         )
 
-    async def _note_future_stamps(
-        self, table_id: int, reports: Mapping[int, ArchiveReport]
+    async def _note_wrong_clocks(
+        self, table: TableDescription, reports: Mapping[int, ArchiveReport], asked_s: float
     ) -> ArchiveRow | None:
         """Record which times are spoiled, before a round offers any of them. Return the table's row."""
-        row = self._row(table_id)
+        row = self._row(table.table_id)
         if row is None or not row.period_days or self._prefix.why_not:
             return row
         now_us = int(self._wall_clock() * 1_000_000)
-        try:
-            spoiled = await spoiled_after_round(self._prefix.store, row, reports, now_us)
-        except StoreError as error:
-            raise Waits(str(error)) from error
-        if spoiled == row.spoiled:
-            return row
-        return await self._change_row(table_id, lambda row: replace(row, spoiled=spoiled))
+        noted = after_round(
+            replace(row, spoiled=kept_spans(row, now_us)),
+            max((report.newest_us for report in reports.values()), default=0),
+            now_us,
+            self._interval_us,
+            has_all_leaps=self._catalog.view.is_at_least(Version.RC3_FINAL),
+        )
+        spans = noted.spoiled
+        if spans and newest_us(table, reports) and not any(r.trouble for r in reports.values()):
+            asked_us = min(int(asked_s * 1_000_000), now_us)
+            spans = await narrowed_spans(self._prefix.store, noted, reports, asked_us)
+        return await self._change_row(
+            table.table_id,
+            lambda row: replace(row, spoiled=spans, leaps=noted.leaps, clock_us=noted.clock_us),
+        )
 
     def _trouble(self, groups: list[int], reports: Mapping[int, ArchiveReport]) -> str:
         for group in groups:

@@ -90,7 +90,8 @@ class Installation:
         self.admin.options = replace(
             self.admin.options, access=access, triggers=TRIGGERS, on_demand_partitions=1
         )
-        self.quorate = Terminal(cluster).quorate
+        self.terminal = Terminal(cluster)
+        self.quorate = self.terminal.quorate
         self.crashes = Crashes(cluster)
         self.wait(0.5)
         self.call("ListTables")

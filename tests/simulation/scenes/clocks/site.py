@@ -63,13 +63,13 @@ class Shop(Installation):
 
 
 @contextmanager
-def shop(nodes=3, partitions=1, seed=2, is_tracing=False):
+def shop(nodes=3, partitions=1, seed=2, is_tracing=False, buckets=None):
     with (
         mock.patch.object(Process, "DRIFT", 0.0),
         mock.patch.multiple(processes, SCRUB_INTERVAL_S=0.0, SHARD_AGE_S=4000.0),
         stage(seed, is_tracing=is_tracing) as (world, directory, error_log),
     ):
-        world.archive_store = SimStore(world)
+        world.archive_store, world.buckets = SimStore(world), buckets
         network = Network(world)
         network.delay = lambda: 0.0005
         site = Shop(world, directory, network, "old.", nodes)
