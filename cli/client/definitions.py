@@ -1,5 +1,6 @@
 """Turns a table's description into the request that creates an equivalent table, and compares two. Pure."""
 
+import math
 from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 
@@ -123,6 +124,23 @@ def index_definitions(table: Mapping[str, Any]) -> dict[str, dict[str, str]]:
         for kinds, kind in _INDEX_KINDS.items()
         for index in request.get(kinds, ())
     }
+
+
+def lower_limits(table: Mapping[str, Any], there: Mapping[str, Any]) -> list[str]:
+    """Describe each on-demand limit of `there` or its indexes that `table` has higher, or not at all."""
+
+    def limits(described: Mapping[str, Any]) -> dict[str, Members]:
+        request = creation(described, "", is_on_demand=True)
+        parts = request, *request.get("GlobalSecondaryIndexes", ())
+        return {each.get("IndexName", ""): each.get("OnDemandThroughput", {}) for each in parts}
+
+    wanted = limits(table)
+    return [
+        f"{member} {units}" + f" on index {name}" * bool(name)
+        for name, own in limits(there).items()
+        for member, units in own.items()
+        if name in wanted and units < wanted[name].get(member, math.inf)
+    ]
 
 
 def table_class_of(table: Mapping[str, Any]) -> str:

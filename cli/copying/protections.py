@@ -18,6 +18,7 @@ from cli.client.definitions import (
     Members,
     creation,
     index_definitions,
+    lower_limits,
     stream_of,
     table_class_of,
 )
@@ -532,7 +533,12 @@ class Protections:
 
     def _capacity(self, table: Members, there: Members | None) -> Iterable[Gap]:
         target = self._target.endpoint
-        if there is None or not capacity.is_provisioned(table):
+        if there is None:
+            return
+        if not capacity.is_provisioned(table):
+            if limits := lower_limits(table, there):
+                reason = f"the target has {', '.join(limits)}: raise that yourself"
+                yield Gap(Setting.CAPACITY, "its on-demand capacity", reason)
             return
         try:
             is_due = capacity.is_due(target, there)
@@ -541,11 +547,15 @@ class Protections:
                 return
             raise
         if is_due:
+            trials = (
+                self._trying("UpdateTable", TableName=self._new),
+                self._trying("UntagResource", ResourceArn=there["TableArn"], TagKeys=[]),
+            )
             yield Gap(
                 Setting.CAPACITY,
                 "its provisioned capacity",
                 close=partial(capacity.give, target, table, self._new),
-                trial=self._trying("UpdateTable", TableName=self._new),
+                trial=lambda: [each() for each in trials],
             )
 
     def _replicas(self, table: Members, there: Members | None) -> Iterable[Gap]:

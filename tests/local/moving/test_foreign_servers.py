@@ -44,12 +44,18 @@ def test_a_strict_server_needs_no_waiver_of_authentication(sides, proxy_of, caps
         ("TO", "UpdateTable", "stream"),
         ("TO", "UpdateTable", "nothing"),  # the way back needs a stream
         ("TO", "TagResource", "tags"),
+        ("TO", "UntagResource", "capacity"),
         ("FROM", "CreateTable", "nothing"),
     ],
 )
 def test_a_dry_run_fails_for_each_denial_that_stops_the_switch(sides, side, action, has):
     members = {"StreamSpecification": STREAM} if has == "stream" else {}
     arn = sides.create(DeletionProtectionEnabled=has == "protection", **members)["TableArn"]
+    if has == "capacity":
+        units = {"ReadCapacityUnits": 100, "WriteCapacityUnits": 100}
+        sides.source.update_table(
+            TableName="orders", BillingMode="PROVISIONED", ProvisionedThroughput=units
+        )
     assert sides.load() == 0
     if has == "recovery":
         sides.keep_history(7)
@@ -91,3 +97,12 @@ def test_a_quorate_that_says_it_has_no_backup_store_is_refused_for_recovery(side
     for more in (["--dry-run"], []):
         assert sides.run(*SWITCH, *more) == 1
         assert "recovery for 7 days (the target cannot write to a backup store)" in sides.err
+
+
+def test_a_limit_that_was_raised_after_the_load_stops_the_switch(sides):
+    sides.create(OnDemandThroughput={"MaxWriteRequestUnits": 100})
+    assert (sides.load(), sides.run(*SWITCH, "--dry-run")) == (0, 0)
+    sides.source.update_table(TableName="orders", OnDemandThroughput={"MaxWriteRequestUnits": 101})
+    assert (sides.run(*SWITCH, "--dry-run"), sides.run(*SWITCH)) == (1, 1)
+    assert "the target has MaxWriteRequestUnits 100" in sides.err
+    assert sides.run(*SWITCH, "--leave-out=capacity") == 0

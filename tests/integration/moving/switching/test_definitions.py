@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cli.base.failures import CommandFailed
-from cli.client.definitions import creation, index_definitions
+from cli.client.definitions import creation, index_definitions, lower_limits
 from cli.copying.switching.procedure import Switch
 from datamodel.errors import ContinuousBackupsUnavailableError
 from tests.integration.moving.switching.stage import (
@@ -106,6 +106,16 @@ def test_each_member_of_a_new_table_is_compared_or_is_its_capacity():
     table = shape() | shape(LOCAL) | vector() | {"TableClassSummary": {"TableClass": "OTHER"}}
     compared = {"KeySchema", "AttributeDefinitions", GLOBAL, LOCAL, VECTOR, "TableClass"}
     assert set(creation(table, "t", is_on_demand=True)) == compared | {"TableName", "BillingMode"}
+
+
+@pytest.mark.parametrize(
+    ("wanted", "own", "is_lower"), [(5, 4, True), (5, 5, False), (-1, 5, True), (5, -1, False)]
+)
+def test_an_on_demand_limit_may_not_be_lower(wanted, own, is_lower):
+    limits = [{"OnDemandThroughput": {"MaxReadRequestUnits": each}} for each in (wanted, own)]
+    found = lower_limits(*(shape(**each) | each for each in limits))
+    texts = [f"MaxReadRequestUnits {own}", f"MaxReadRequestUnits {own} on index lookup"]
+    assert found == texts * is_lower
 
 
 @pytest.fixture
