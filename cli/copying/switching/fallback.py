@@ -26,12 +26,12 @@ from cli.base.failures import CommandFailed
 from cli.client.endpoints import AWS, RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.keys import key_text
 from cli.client.moves import row_of
-from cli.client.replicator_state import Key, Phase, Row, State, StateTable
+from cli.client.replicator_state import Phase, Row, State, StateTable
 from cli.client.tables import describe
 from cli.connecting.aws_hosts import aws_region_of
 from cli.copying.comparing.reading import Table
 from cli.copying.following import options as following
-from cli.copying.following.changes import KeyValue, Record, value_of
+from cli.copying.following.changes import Record, value_of
 from cli.copying.following.failures import Gap, StreamChanged
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.unanswered import ARRIVAL_S_MAX, inherited
@@ -237,6 +237,8 @@ class Fallback:
                 f"{name} at {self._new.url} may lack what was written at {self._old_place} from"
                 f" {iso_time(at)} on."
             )
+            if keys := " ".join(map(key_text, row.state.skipped_keys)):
+                self._say(f"{name} also lacks the last writes of these skipped keys: {keys}")
 
 
 def is_way_back(target: Endpoint, name: str, row: Row) -> bool:
@@ -262,7 +264,8 @@ def unfinished(name: str, url: str) -> CommandFailed:
 
 def lost_writes(old: Endpoint, new: Endpoint, pair: Pair, options: following.Options) -> list[str]:
     """Return lines that name each item with an abandoned write, as long as the sides differ in it."""
-    place, keys = f"{pair.old_name} at {old.url}", dict[KeyValue, Key]()
+    place = f"{pair.old_name} at {old.url}"
+    keys = {value_of(key): key for key in pair.row.state.skipped_keys}
 
     def note(records: list[Record]) -> None:
         written = (each.dynamodb.keys for each in records if not each.is_expiry)

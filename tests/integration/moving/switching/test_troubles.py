@@ -2,8 +2,11 @@
 
 import pytest
 
+from cli.client.replicator_state import StateTable
 from cli.client.transport import NotSent
-from tests.integration.moving.switching.stage import Stage, once
+from tests.integration.moving.switching.stage import PATIENCE_S, Stage, once
+from tests.support.awkward_source import FRIENDLY
+from tests.support.waiting import wait_until
 
 ODD = {"pk": {"S": "a\0b"}}
 
@@ -57,3 +60,22 @@ def test_only_a_write_that_was_sent_delays_the_way_back(monkeypatch, is_sent):
         assert around.has_happened
         run = stage.switch(is_back=True, ignores_unanswered=is_sent)
         assert (run.code, "had no answer" in run.text) == (0, is_sent)
+
+
+def test_falling_back_names_a_skipped_key_among_the_losses():
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        stage.old.tables["orders"].refuses = is_odd
+        stage.new.tables["orders"].put(ODD)
+        stage.follow(stage.new, stage.old, skip_refused=True)
+        states = StateTable(stage.old.endpoint())
+        token = states.ask_to_drain("orders")
+        wait_until(lambda: states.read("orders").state.drained == token, PATIENCE_S, "a drain")
+        stage.stop_following()
+        stage.application.write = lambda: None
+        stage.new.go_away()
+        run = stage.fall_back()
+        assert (run.code, 'skipped keys: {"pk":{"S":"a\\u0000b"}}' in run.text) == (0, True)
+        stage.new.go_away(0)
+        run = stage.switch(is_back=True)
+        assert (run.code, '  {"pk":{"S":"a\\u0000b"}}' in run.lines) == (3, True), run.text
