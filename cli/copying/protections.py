@@ -4,8 +4,8 @@
 seen at the target, or waived with `--leave-out`, or a `Gap`. One that a side does not let the caller read is a gap
 too. A server that lacks the operation has no such setting.
 
-What a server protects is asked of it. Where that stays unknown, the answer that risks no leak counts: a source is
-protected, and a target is not known to be.
+What a server protects is asked of it. Where that stays unknown, the server counts as protected. Only a target that
+would get its first copy of the table on that assumption is refused.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -371,8 +371,10 @@ class Protections:
         )
 
     def _encryption(self, table: Members, there: Members | None) -> Iterable[Gap]:
+        # Whoever keeps the table at a strict server has chosen to trust its disks, as the old side of a switch.
+        is_trusted = there and self._target.encrypts is None and self._target.authenticates
         # An emulator gives its items to anyone who asks, so nobody relies on its disk to hide them.
-        if not (self._source.is_emulator or self._target.is_in_memory):
+        if not (is_trusted or self._source.is_emulator or self._target.is_in_memory):
             yield from self._of_servers(
                 Gap(Setting.ENCRYPTION, "encryption at rest"),
                 "encrypts",

@@ -105,9 +105,12 @@ PLAIN = {"encryption": f"{NOT_KNOWN}new.invalid encrypts"}
         ("unclear", "open", PLAIN | {"authentication": f"{NOT_KNOWN}old.invalid checks"}),
     ],
 )
-def test_what_is_not_known_never_lets_items_out(source, target, obstacles):
+@pytest.mark.parametrize("name", ["fresh", "orders"])
+def test_what_is_not_known_lets_no_items_out_to_a_new_place(source, target, obstacles, name):
     old, new = Server("old", *KINDS[source]), Server("new", *KINDS[target])
-    gaps = Protections(old.endpoint, new.endpoint, ("orders",) * 2, ()).gaps(GUARDS)
+    if (target, name) == ("strict", "orders"):  # it has the table already
+        obstacles = {}
+    gaps = Protections(old.endpoint, new.endpoint, ("orders", name), ()).gaps(GUARDS)
     assert {each.setting for each in gaps} == set(obstacles)
     assert all(each.obstacle.startswith(obstacles[each.setting]) for each in gaps)
 

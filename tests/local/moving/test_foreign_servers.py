@@ -21,18 +21,11 @@ BOTH_WAYS = *SWITCH[:-1], "--no-follow"
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
 
 
-def test_a_strict_server_needs_no_waiver_of_authentication(sides, proxy_of, capsys):
+def test_the_way_back_to_a_strict_server_needs_no_waiver(sides, proxy_of):
     sides.create()
     assert sides.load() == 0
     ends = "--from", proxy_of(sides.old.endpoint, 404), "--to", sides.new.endpoint
-    assert main([*BOTH_WAYS, *ends]) == 1
-    said = capsys.readouterr().err
-    assert (
-        f"may lack what the new side has: encryption at rest (it is not known whether {ends[1]}"
-        in said
-    )
-    assert said.endswith("accept that with --leave-out encryption\n")
-    assert main([*BOTH_WAYS, *ends, "--leave-out=encryption"]) == 0
+    assert main([*BOTH_WAYS, *ends]) == 0
     assert sides.items() == [ITEM]
 
 
