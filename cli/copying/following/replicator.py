@@ -115,7 +115,7 @@ class Replicator:
         self._reader: StreamReader | None = None
         self._applier: Applier | None = None
         self._indexes: HeldIndexes | None = None
-        self._indexes_seen_at = -math.inf
+        self._indexes_seen_at = self._checked_at = -math.inf
         self._last_keys: deque[Key] = deque(maxlen=LAST_KEYS_MAX)
         self._failures: list[BaseException] = []
         self._is_finished = threading.Event()
@@ -238,7 +238,7 @@ class Replicator:
         if self._is_end_asked():
             return
         self._inspector.check_direction()
-        table = self._inspector.check_same(self._current)
+        table = self._check_same(self._inspector)
         if self._current.target is None:
             self._create_target(table)
         indexes = self._indexes = HeldIndexes(
@@ -375,6 +375,9 @@ class Replicator:
 
     def _apply(self, applier: Applier, records: list[Record]) -> None:
         if not self._options.is_skipping:
+            # After an outage or a pause, the thread that checks may come too late for a target that was replaced.
+            if self._timing.monotonic_s() - self._checked_at > 2 * self._intervals.check_s:
+                self._check_same(self._inspector)
             applier.apply(records)
         self._last_keys += (each.dynamodb.keys for each in records[-LAST_KEYS_MAX:])
         state = self._current
@@ -477,7 +480,13 @@ class Replicator:
         inspector = Inspector(source, target, self._names, self._options, self._environment)
         while not self._timing.wait(self._is_finished, self._intervals.check_s):
             self._check_load_time()
-            inspector.check_same(self._current)
+            self._check_same(inspector)
+
+    def _check_same(self, inspector: Inspector) -> Members:
+        began_at = self._timing.monotonic_s()
+        table = inspector.check_same(self._current)
+        self._checked_at = began_at
+        return table
 
     def _check_load_time(self) -> None:
         state = self._current
@@ -513,4 +522,6 @@ class Replicator:
 
     def _on_wait(self, reason: str, waited_s: float) -> None:
         self.retries += 1
+        if waited_s >= self._intervals.settle_s:
+            self._checked_at = -math.inf
         self._report_wait(reason, waited_s)

@@ -13,7 +13,8 @@ from cli.copying.following.starting import answering_sides
 from cli.main import main
 from datamodel import errors
 from tests.support.awkward_source.exports import write_export
-from tests.support.awkward_source.following import NAME, Move
+from tests.support.awkward_source.following import NAME, TIMEOUT_S, Move
+from tests.support.waiting import wait_until
 
 DAY_S = 86_400
 ITEM = {"pk": {"S": "a"}}
@@ -188,3 +189,18 @@ def test_a_silent_side_is_named_within_seconds_and_awaited_for_hours():
         assert move.clock.monotonic_s() >= 5 * 3600
     assert min(said) < 7
     assert said[min(said)].startswith(f"no answer from {move.target.url}")
+
+
+def test_a_target_that_was_replaced_while_the_source_was_down_gets_no_change():
+    with Move() as move:
+        life = move.start(intervals=Intervals(check_s=DAY_S))
+        move.drain()
+        move.source.go_away()
+        retries = life.replicator.retries
+        move.wait(lambda: life.replicator.retries > retries + 20, "the outage is noticed")
+        move.target.delete_table(NAME)
+        other = move.target.create_table(NAME)
+        move.table.put(ITEM)
+        move.source.go_away(0)
+        wait_until(lambda: life.failure or other.items(), TIMEOUT_S, "it fails or writes", 0.005)
+        assert ("has been replaced" in str(life.failure), other.items()) == (True, [])

@@ -86,8 +86,9 @@ STATE = stored.State(
 def test_a_row_of_version_1_is_read():
     assert stored.decode_row(ROW_OF_VERSION_1) == (
         *("0123456789abcdef", 41, 20, 1798000082, "token", True),
-        *(('{"pk":{"S":"c"}}',), STATE, "text"),
+        *(('{"pk":{"S":"c"}}',), STATE, "text", False),
     )
+    assert stored.decode_row(ROW_OF_VERSION_1 | {"abandoned": {"BOOL": True}}).is_abandoned
 
 
 def packed(plain):
