@@ -48,7 +48,7 @@ def test_only_a_write_that_was_sent_delays_the_way_back(monkeypatch, is_sent):
     def fail(_deliver):
         raise ConnectionResetError if is_sent else NotSent(ConnectionRefusedError())
 
-    with Stage() as stage:
+    with Stage(quirks=FRIENDLY) as stage:
         assert stage.switch().code == 0
         around, endpoint = (
             once(lambda it: it.operation == "BatchWriteItem", fail),
