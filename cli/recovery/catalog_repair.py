@@ -31,7 +31,7 @@ from cli.recovery.quarantine import NO_OTHERS, OtherClusters, quarantines
 from cli.recovery.survey import Survey
 from datamodel.items.key_encoding import index_of_key
 from proto.wire.feed_messages import EMPTIED
-from runtime.cluster.catalog import RowWrite, insert, remove, update
+from runtime.cluster.catalog import RowWrite, insert, remove, supersede, update
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.table_rules import encode_rules, table_rules
 
@@ -99,7 +99,8 @@ def table_writes(
 ) -> Iterator[RowWrite]:
     """Yield the writes of changed tables, and of the jobs that end their quarantines."""
     for table in tables.values():
-        yield update(table)
+        # An admin may still have a later row of the lost catalog, and would overwrite one with the same version.
+        yield supersede(table.version - 1, replace(table, version=table.version + NUMBERS_SKIPPED))
         job = release_job(table, now_ms)
         if table.quarantine is not None and job.job_id not in view.jobs:
             yield insert(job)

@@ -16,7 +16,7 @@ from catalog.strong_tables.regions import stretch_setting
 from catalog.tables.system_tables import TRIGGERS_TABLE, history_table
 from catalog.triggers.rows import DestinationRow
 from cli.main import main
-from cli.recovery.catalog_repair import catalog_writes
+from cli.recovery.catalog_repair import NUMBERS_SKIPPED, catalog_writes
 from cli.recovery.plan import plan_recovery
 from cli.recovery.quarantine import OtherClusters, check_waived
 from cli.recovery.survey import CannotRecover, Survey
@@ -300,3 +300,10 @@ def test_a_quarantine_is_stored_shown_and_fences_new_partitions(
     is_fenced = decode_rules(empty.first_rules).fence == FENCED
     has_job = any(job.kind == "release_table" for job in view.jobs.values())
     assert is_fenced == has_job == ("quarantine" in item) == (expected is not None)
+
+
+def test_a_row_in_quarantine_gets_a_version_that_no_admin_of_the_lost_catalog_has():
+    found = survey([row(1, LOW, HIGH, "BCD")], "ABC", A=[])
+    writes = catalog_writes(found, plan_recovery(found), 1, OtherClusters(True))
+    [table] = [each.row for each in writes if isinstance(each.row, type(TABLE))]
+    assert table.version > TABLE.version + NUMBERS_SKIPPED
