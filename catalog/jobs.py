@@ -24,7 +24,7 @@ from catalog.job_kinds import (
     JobKind,
 )
 from catalog.rows import JobRow, StreamRow
-from catalog.strong_tables.streams import stretch_label
+from catalog.strong_tables.recordings import stretch_label
 from catalog.tables.table_descriptions import TableDescription
 
 

@@ -32,6 +32,33 @@ Phase: TypeAlias = Literal["ENTERING", "STRONG", "LEAVING", "ENDED"]
 
 
 @dataclass(frozen=True, slots=True)
+class Recording:
+    """The newest stream, or feed for destinations, that a region has asked the stretch table to record.
+
+    Attributes:
+        label: Its stretch label.
+        is_on: False once it has ended.
+        view: Which images the region shows of a stream; empty if that is not known.
+    """
+
+    label: str
+    is_on: bool
+    view: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """What the stretch row keeps of a region's `DestinationRow`."""
+
+    id: str
+    arn: str
+    precision: str
+    is_enabled: bool
+    generation: int
+    modified_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Member:
     """A replica or the witness of a strong table.
 
@@ -43,6 +70,8 @@ class Member:
         table_uuid: The uuid of that row. It tells the row from a namesake after the region's catalog has gone back.
         streams: The labels of its region's streams that the stretch table records.
         is_protected: A copy of that row's deletion protection, since regions need not know each other's addresses.
+        protection_version, stream, feed, destinations: What its region has asked for, with the versions by which
+            a catalog that has gone back is told from a client's change (`strong_tables.versions`).
     """
 
     region: str
@@ -52,6 +81,10 @@ class Member:
     table_uuid: str = ""
     streams: tuple[str, ...] = ()
     is_protected: bool = False
+    protection_version: int = 0
+    stream: Recording | None = None
+    feed: Recording | None = None
+    destinations: tuple[Destination, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

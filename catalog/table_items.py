@@ -62,6 +62,7 @@ _OPTIONAL_TABLE_NUMBERS: Final = (
     "max_read_units",
     "max_write_units",
 )
+_VERSIONS: Final = ("protection_version", "recovery_version")
 
 
 def table_attributes(row: TableDescription) -> Item:
@@ -153,6 +154,7 @@ def table_attributes(row: TableDescription) -> Item:
     if row.key_schema.secret or row.converts_to:
         # A router without the secret would look for items in the wrong places.
         item["format"] = number(4)
+    item |= {name: number(value) for name in _VERSIONS if (value := getattr(row, name))}
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:
@@ -321,6 +323,8 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         may_have_old_scans="may_have_old_scans" in item,
         converts_to=integer_or(item, "converts_to", 0),
         converted_from=integer_or(item, "converted_from", 0),
+        protection_version=integer_or(item, "protection_version", 0),
+        recovery_version=integer_or(item, "recovery_version", 0),
         former_global_ids=tuple(
             each["S"] for each in item.get("former_global_ids", {"L": ()})["L"]
         ),

@@ -13,7 +13,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.triggers.context import TriggerContext
 from catalog.jobs import rules_job
-from catalog.strong_tables.streams import DESTINATIONS
+from catalog.strong_tables.recordings import DESTINATIONS
 from catalog.tables.system_tables import TRIGGERS_TABLE
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import DestinationRow, FunctionRow, TriggerState

@@ -47,6 +47,14 @@ def switched(
     days = 0
     if asked.PointInTimeRecoveryEnabled:
         days = asked.RecoveryPeriodInDays or days_now or RECOVERY_DAYS_MAX
+    return with_days(row, table, days, now_ms)
+
+
+def with_days(
+    row: ArchiveRow | None, table: TableDescription, days: int, now_ms: int
+) -> ArchiveRow | None:
+    """The table's row with a period, which is 0 for off; `row` itself if it is so already."""
+    days_now = 0 if row is None else row.period_days
     if days == days_now:
         return row
     if row is None:

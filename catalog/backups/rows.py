@@ -80,11 +80,15 @@ class Leap:
 
 @dataclass(frozen=True, slots=True)
 class RegionPeriod:
-    """The recovery period that one region has set for a strong table, and the TableId of its replica."""
+    """The recovery period that one region has set for a strong table, and the TableId of its replica.
+
+    `version` is the replica row's `recovery_version`.
+    """
 
     region: str
     table_uuid: str
     days: int
+    version: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -171,7 +171,8 @@ def with_last_settings(
         version=table.version + 1,
     )
     if source.stream is not None and table.last_stream_label is None:
-        label = stream_label(now_ms, None)
+        # The stretch cluster may still be recording a replica's stream, or know that it has ended.
+        label = source.stream.label if table.is_remote else stream_label(now_ms, None)
         changed = replace(
             changed,
             stream=StreamSetting(label, source.stream.view),

@@ -9,6 +9,9 @@ refusals.py    what a strong table refuses
 descriptions.py  how DescribeTable shows it
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 streams.py     each region's stream, and its successor in a conversion
+versions.py    which catalog is right about what a region has asked for, if one has gone back
+recordings.py  those versions for streams and destinations
+adoption.py    the streams and destinations that a region takes over if it has gone back
 archives.py    backups and point-in-time recovery
 conversions.py  the rows at each stage of making a table strong, or regional again
 set_back.py    tells that a catalog has gone back behind a conversion

@@ -32,6 +32,7 @@ from catalog.strong_tables.refusals import (
     only_one_replica,
 )
 from catalog.strong_tables.streams import check_no_destinations
+from catalog.strong_tables.versions import protected_member
 from catalog.tables.table_descriptions import TableDescription
 from catalog.tables.table_updates import check_is_there
 from datamodel.api.requests.tables import CreateReplicationGroupMemberAction, UpdateTableInput
@@ -261,7 +262,7 @@ def with_protection(stretch: TableDescription, replica: TableDescription) -> Tab
     ):
         raise ResourceInUseError(IN_USE)
     if member := strong.member(region):
-        strong = strong.with_member(replace(member, is_protected=replica.deletion_protection))
+        strong = strong.with_member(protected_member(member, replica))
     return replace(stretch, strong=strong, version=stretch.version + 1)
 
 

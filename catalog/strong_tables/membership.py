@@ -8,7 +8,7 @@ own row (`next_replica_row`), and then confirms that in the stretch row (`next_s
     the phase STRONG                  serves the table          is ACTIVE
     a DELETING member, or has ENDED   deletes its replica row   is removed, once its streams may end
 
-A member that has a row also gets a copy of that row's deletion protection.
+A member and its region's row both get the newer of their deletion protections (`versions`).
 
 The row of the converting region belongs to the job that converts the table. Nothing is concluded from a stretch row
 that is missing, since the region may have been given the address of another stretch cluster.
@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from catalog.stretch import Member, StrongTable
 from catalog.strong_tables.settings import belong_together, with_shared_settings
-from catalog.strong_tables.streams import keeps_streams
+from catalog.strong_tables.versions import protected_member, protected_row
 from catalog.tables.table_descriptions import TableDescription, TableStatus
 
 
@@ -41,6 +41,15 @@ def shall_have_row(stretch: TableDescription, region: str) -> bool:
         # A conversion is undone then. A table that is strong already waits until the name is free.
         return strong.phase == "STRONG"
     return member.status != "DELETING" and stretch.status != "DELETING"
+
+
+def keeps_streams(strong: StrongTable, member: Member) -> bool:
+    """Return whether a deleted replica's streams must go on, because the stretch table may still take writes.
+
+    Partitions do not know which region a write comes from. So a router that has not heard of the deletion can
+    acknowledge writes until the conversion's last fence, and its region's streams must have them.
+    """
+    return strong.phase == "LEAVING" and member.status == "DELETING" and bool(member.streams)
 
 
 def lacks_row(own: TableDescription | None, stretch: TableDescription, region: str) -> bool:
@@ -75,7 +84,9 @@ def next_replica_row(
         return own
     if not shall_have_row(stretch, region):
         return replace(own, status="DELETING")
-    copied = with_shared_settings(own, stretch)
+    member = theirs.member(region)
+    assert member is not None, "it shall have a row"
+    copied = protected_row(with_shared_settings(own, stretch), member)
     strong = replace(_strong(copied), phase=theirs.phase, home=theirs.home)
     return replace(copied, strong=strong, status=_status(own, stretch, has_job=has_job))
 
@@ -97,7 +108,11 @@ def _status(own: TableDescription, stretch: TableDescription, *, has_job: bool) 
 
 
 def next_stretch_row(
-    stretch: TableDescription, own: TableDescription | None, region: str
+    stretch: TableDescription,
+    own: TableDescription | None,
+    region: str,
+    *,
+    has_versions: bool = False,
 ) -> TableDescription:
     """Return the stretch row with what a region can confirm, still with its version; else an equal one.
 
@@ -107,6 +122,7 @@ def next_stretch_row(
         stretch: The stretch row.
         own: The region's table of that name, read after `stretch`.
         region: The region's name.
+        has_versions: See `versions.newer`.
     """
     strong = _strong(stretch)
     if stretch.status == "DELETING":
@@ -119,7 +135,9 @@ def next_stretch_row(
         if member.is_witness:
             strong = _with_witness_confirmed(strong, member)
         elif member.region == region:
-            strong = _with_replica_confirmed(replace(stretch, strong=strong), member, own)
+            strong = _with_replica_confirmed(
+                replace(stretch, strong=strong), member, own, has_versions=has_versions
+            )
     is_over = strong.phase == "ENDED" and all(each.region == strong.home for each in strong.members)
     return replace(stretch, strong=strong, status="DELETING" if is_over else stretch.status)
 
@@ -134,7 +152,7 @@ def _with_witness_confirmed(strong: StrongTable, witness: Member) -> StrongTable
 
 
 def _with_replica_confirmed(
-    stretch: TableDescription, member: Member, own: TableDescription | None
+    stretch: TableDescription, member: Member, own: TableDescription | None, *, has_versions: bool
 ) -> StrongTable:
     """Confirm what the member's region has done. `own` is its table of that name."""
     strong = _strong(stretch)
@@ -148,11 +166,11 @@ def _with_replica_confirmed(
         # The same table without `strong` is the target region's after its commit point, or is left to `quorate
         # recover`.
         is_taken = own.uuid != member.table_uuid and member.region != strong.home
-        failed = replace(member, status="CREATION_FAILED", has_row=False, is_protected=False)
+        failed = replace(member, status="CREATION_FAILED", has_row=False)
+        failed = replace(failed, is_protected=False, protection_version=0)
         return strong.with_member(failed) if is_taken else strong
-    member = replace(
-        member, has_row=True, table_uuid=own.uuid, is_protected=own.deletion_protection
-    )
+    member = protected_member(member, own, has_versions=has_versions)
+    member = replace(member, has_row=True, table_uuid=own.uuid)
     if strong.phase == "STRONG" and own.is_remote and own.serves_items:
         member = replace(member, status="ACTIVE")
     return strong.with_member(member)

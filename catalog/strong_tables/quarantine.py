@@ -1,4 +1,4 @@
-"""When a table begins and ends its quarantine, which follows a recovery or a restore. Pure.
+"""When a table begins and ends its quarantine, which follows a recovery, a restore or a start from copies. Pure.
 
 A catalog that has gone back in time cannot know what it has forgotten: a table's items may have moved to another
 cluster, and a region may have enabled a stream. So the table serves nothing until the other clusters have compared
@@ -7,14 +7,30 @@ their rows with it. A recovered strong table also takes no writes until two regi
 docs/decisions/0014 has the reasons.
 """
 
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Final
 
 from catalog.job_kinds import RELEASE_TABLE
-from catalog.rows import JobRow
+from catalog.rows import JobRow, SettingRow
 from catalog.stretch import Quarantine
 from catalog.strong_tables.regions import STRETCH
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ServiceUnavailableError
+
+IDENTITY: Final = "stretch_identity"
+"""The name of a stretch cluster's setting. Its `cluster_id` is the one under which it has last served."""
+
+
+def identity_setting(cluster_id: str, version: int) -> SettingRow:
+    """Return the row that says under which id a stretch cluster serves."""
+    return SettingRow(IDENTITY, {"cluster_id": cluster_id}, version)
+
+
+def is_new_copy(cluster_id: str, settings: Mapping[str, SettingRow]) -> bool:
+    """Return whether a stretch cluster has got a new identity, and its tables are not in quarantine yet."""
+    row = settings.get(IDENTITY)
+    return row is not None and cluster_id not in ("", row.values["cluster_id"])
 
 
 def confirmers(table: TableDescription) -> tuple[str, ...]:

@@ -9,42 +9,41 @@ own over those records, so it begins and ends by itself, while records and their
     a `StreamRow` with `stretch_label`    a `StreamRow` of that label. Its status says what the partitions do, and
                                           it keeps them after the table is deleted, as any stream's row does
 
-A region's admin carries the wishes one way (`next_recording`), and the statuses back (`next_stream_row`).
+A region's admin carries its requests one way (`next_recording`), and the statuses back (`next_stream_row`).
+A request counts only if it is newer than what the member has (`recordings`).
 
 A conversion moves the items to other partitions, so the converting region's stream ends, and a *successor* with a
 new label begins. The successor is in the new partitions' rules before they take a client's write, and after the
 last loaded item. So each write is in exactly one of the two streams.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, cast
 
 from catalog.rows import StreamRow
-from catalog.stretch import Member, StrongTable
+from catalog.stretch import Member, Recording
+from catalog.strong_tables.membership import keeps_streams, shall_have_row
+from catalog.strong_tables.recordings import (
+    is_feed,
+    own_label,
+    own_stream,
+    rows_of,
+    stretch_label,
+    with_newer_requests,
+    with_versions,
+)
 from catalog.strong_tables.settings import belong_together
-from catalog.tables.table_descriptions import INVALID, StreamSetting, TableDescription
+from catalog.tables.table_descriptions import INVALID, StreamSetting, StreamView, TableDescription
 from catalog.tables.table_requests import stream_label
+from catalog.triggers.rows import DestinationRow
 from datamodel.errors import ValidationError
 
-DESTINATIONS: Final = "destinations-"
-"""Begins a table's `feed_label`. The labels of streams begin with a year."""
 AWAITS_DESTINATIONS: Final = "awaits_destinations"
 """The job that deletes a replica row has this argument if the stretch row has asked for the deletion."""
 CONVERTING: Final = (
     "A destination cannot be enabled while the table's MultiRegionConsistency changes"
 )
-
-
-def stretch_label(table: TableDescription, label: str) -> str:
-    """Return what the stretch cluster calls a replica row's stream, or its `feed_label`."""
-    assert table.strong is not None, "it is a replica row"
-    return f"{table.strong.region}/{table.table_id}/{label}"
-
-
-def _own_label(label: str) -> str:
-    """Undo `stretch_label`."""
-    return label.rpartition("/")[2]
 
 
 def recorded_labels(table: TableDescription) -> list[str]:
@@ -63,10 +62,12 @@ def next_recording(
     own: TableDescription | None,
     region: str,
     now_ms: int,
+    destinations: Collection[DestinationRow] = (),
 ) -> tuple[TableDescription, list[StreamRow]] | None:
-    """Return the stretch row's next version and its changed streams' rows; None if a region's wishes are there.
+    """Return the stretch row's next version and its changed streams' rows; None if a region's requests are there.
 
-    The caller adds the job that sends the new rules. Any region also ends the streams of members that are gone.
+    If the row has new rules, the caller adds the job that sends them. Any region also ends the streams of members
+    that are gone.
 
     Args:
         stretch: The stretch row.
@@ -74,13 +75,13 @@ def next_recording(
         own: The region's table of that name, read after `stretch`.
         region: The region's name.
         now_ms: Wall clock.
+        destinations: Those of `own` that have `begun`.
     """
     strong = stretch.strong
     if strong is None or not stretch.serves_items:
         return None
     if (member := strong.member(region)) is not None and not keeps_streams(strong, member):
-        wanted = _wanted(stretch, member.streams, own)
-        strong = strong.with_member(replace(member, streams=wanted))
+        strong = strong.with_member(_next_member(stretch, member, rows, own, destinations))
     changed = replace(stretch, strong=strong)
     labels = recorded_labels(changed)
     written = [
@@ -88,26 +89,16 @@ def next_recording(
         for row in rows.values()
         if row.label not in labels and row.status in ("ENABLING", "ENABLED")
     ]
-    for label in labels:
-        row = rows.get(label)
-        if row is None or row.status in ("DISABLING", "DISABLED"):
-            version = 1 if row is None else row.version + 1
-            written.append(replace(_stretch_stream(stretch, label, now_ms), version=version))
+    for each in strong.members:
+        missing = (label for label in each.streams if label not in rows)
+        written += (_stretch_stream(stretch, each, label, now_ms) for label in missing)
     if changed == stretch and not written:
         return None
+    has_new_rules = bool(written) or labels != recorded_labels(stretch)
     following = replace(
-        changed, rules_version=stretch.rules_version + 1, version=stretch.version + 1
+        changed, rules_version=stretch.rules_version + has_new_rules, version=stretch.version + 1
     )
     return following, written
-
-
-def keeps_streams(strong: StrongTable, member: Member) -> bool:
-    """Return whether a deleted replica's streams must go on, because the stretch table may still take writes.
-
-    Partitions do not know which region a write comes from. So a router that has not heard of the deletion can
-    acknowledge writes until the conversion's last fence, and its region's streams must have them.
-    """
-    return strong.phase == "LEAVING" and member.status == "DELETING" and bool(member.streams)
 
 
 def is_deleted_replica(table: TableDescription | None) -> bool:
@@ -119,34 +110,59 @@ def is_deleted_replica(table: TableDescription | None) -> bool:
     return table is not None and table.is_remote and table.status == "DELETING"
 
 
-def _wanted(
-    stretch: TableDescription, recorded: tuple[str, ...], own: TableDescription | None
-) -> tuple[str, ...]:
-    """Return the stretch labels that a region needs, given those that are recorded for it now."""
-    if own is None or not belong_together(own, stretch) or own.status == "DELETING":
-        return ()
-    if not own.is_remote:
-        return recorded  # the successor, which the converting region's row is about to get
-    wanted = [] if own.stream is None else [stretch_label(own, own.stream.label)]
-    if own.feed_label:
-        assert stretch.strong is not None, "the rows belong together"
-        label = stretch_label(own, own.feed_label)
-        # A conversion is refused once there is a destination, and a new destination once there is a conversion.
-        if label in recorded or stretch.strong.phase == "STRONG":
-            wanted.append(label)
-    return tuple(wanted)
+def _next_member(
+    stretch: TableDescription,
+    member: Member,
+    rows: Mapping[str, StreamRow],
+    own: TableDescription | None,
+    destinations: Collection[DestinationRow],
+) -> Member:
+    """Return a member with its region's newer requests, and with the stretch labels that it then needs.
+
+    Only the stretch row says that a replica is gone. A region that lacks its row has gone back, and asks nothing.
+    """
+    has_row = own is not None and belong_together(own, stretch) and own.status != "DELETING"
+    if not has_row and not shall_have_row(stretch, member.region):
+        return replace(member, streams=())
+    member = with_versions(member, rows)
+    if own is not None and has_row and own.is_remote:
+        member = with_newer_requests(
+            member, own, destinations, is_converting=is_converting(stretch)
+        )
+    wanted = (each.label for each in (member.stream, member.feed) if each and each.is_on)
+    return replace(member, streams=tuple(wanted))
 
 
-def _stretch_stream(stretch: TableDescription, label: str, now_ms: int) -> StreamRow:
+def _stretch_stream(
+    stretch: TableDescription, member: Member, label: str, now_ms: int
+) -> StreamRow:
+    """Return a recording's first row. Partitions record both images whatever its view, which is the region's."""
     return StreamRow(
         stretch.table_id,
         label,
         stretch.name,
-        "NEW_AND_OLD_IMAGES",
+        view_of(label, member, {}, None),
         stretch.key_schema,
         "ENABLING",
         now_ms,
     )
+
+
+def view_of(
+    label: str, member: Member, rows: Mapping[str, StreamRow], own: TableDescription | None
+) -> StreamView:
+    """Return the view of a region's stream with a stretch label.
+
+    1.0.0rc2 has stored no view in the stretch cluster. It is then taken from the stream of the region's row, `own`.
+    """
+    known = member.stream
+    if known is not None and known.label == label and known.view:
+        return cast("StreamView", known.view)
+    if label in rows and rows[label].view != "NEW_AND_OLD_IMAGES":
+        return rows[label].view
+    if own is not None and own.stream is not None and known and known.is_on and not known.view:
+        return own.stream.view
+    return "NEW_AND_OLD_IMAGES"
 
 
 # --- from the stretch cluster to a region ---
@@ -204,8 +220,7 @@ def check_no_destinations(table: TableDescription, region: str) -> None:
         ValidationError: It has one.
     """
     member = None if table.strong is None else table.strong.member(region)
-    labels = [table.feed_label, *map(_own_label, () if member is None else member.streams)]
-    if any(label.startswith(DESTINATIONS) for label in labels):
+    if any(map(is_feed, [table.feed_label, *(() if member is None else member.streams)])):
         raise ValidationError(
             f"{INVALID}MultiRegionConsistency of table {table.name} cannot change while it has a Kinesis streaming "
             f"destination in {region}. Disable the destination first, once it has caught up, and enable it again "
@@ -220,29 +235,41 @@ def with_successor(
 
     Both belong into the write that commits the conversion, whose new rules end the loading.
     """
-    if mine.stream is None:
-        return stretch, []
     assert stretch.strong is not None, "it is a stretch row"
     assert mine.strong is not None, "it is being converted"
     member = stretch.strong.member(mine.strong.region)
     assert member is not None, "the converting region is a member"
-    label = stretch_label(mine, stream_label(now_ms, mine.last_stream_label))
-    strong = stretch.strong.with_member(replace(member, streams=(label,)))
-    return replace(stretch, strong=strong), [_stretch_stream(stretch, label, now_ms)]
+    if mine.stream is None:
+        member = replace(member, stream=own_stream(mine))
+    else:
+        label = stretch_label(mine, stream_label(now_ms, mine.last_stream_label))
+        successor = Recording(label, is_on=True, view=mine.stream.view)
+        member = replace(member, streams=(label,), stream=successor)
+    rows = [_stretch_stream(stretch, member, each, now_ms) for each in member.streams]
+    return replace(stretch, strong=stretch.strong.with_member(member)), rows
 
 
 def relabelled(
-    mine: TableDescription, stretch: TableDescription | None, now_ms: int
+    mine: TableDescription,
+    stretch: TableDescription | None,
+    rows: Mapping[str, StreamRow],
+    now_ms: int,
 ) -> TableDescription:
     """Return the region's row, as its conversion has changed it, with the successor in place of its stream.
 
-    A row that has become remote takes the label that `with_successor` has given to `stretch`.
+    A row that has become remote takes the label that `with_successor` has given to `stretch`, whose streams have
+    the `rows`. If the region's catalog has gone back, that may have ended since: it adopts the later ones next.
     """
     if mine.stream is None:
         return mine
-    label = stream_label(now_ms, mine.last_stream_label)
-    if mine.is_remote and stretch is not None:
-        prefix = stretch_label(mine, "")
-        found = (each for each in recorded_labels(stretch) if each.startswith(prefix))
-        label = _own_label(next(found, label))
-    return replace(mine, stream=StreamSetting(label, mine.stream.view), last_stream_label=label)
+    stream = StreamSetting(stream_label(now_ms, mine.last_stream_label), mine.stream.view)
+    strong = stretch.strong if stretch is not None and mine.is_remote else None
+    member = strong and mine.strong and strong.member(mine.strong.region)
+    if member and (member := with_versions(member, rows)).stream is not None:
+        labels = [row.label for row in rows_of(member, rows) if not is_feed(row.label)]
+        labels += [member.stream.label] * member.stream.is_on
+        if later := [each for each in labels if own_label(each) > mine.stream.label]:
+            stream = StreamSetting(own_label(later[0]), view_of(later[0], member, rows, mine))
+        elif own_label(member.stream.label) >= mine.stream.label:
+            return replace(mine, stream=None)
+    return replace(mine, stream=stream, last_stream_label=stream.label)

@@ -141,6 +141,8 @@ class TableDescription:
         converted_from: The id of the table with other keys of which this one is, or began as, the copy; else 0.
         lineage: Its earlier TableIds, and the tables that it was restored from.
         erasing: The rules of its unfinished erasures.
+        protection_version, recovery_version: Of its deletion protection and its recovery period, in a region with a
+            stretch cluster (`catalog.strong_tables.versions`).
     """
 
     name: str
@@ -195,6 +197,8 @@ class TableDescription:
     is_warm_asked: bool = False
     erasing: tuple[ErasureRule, ...] = ()
     lineage: Lineage = NO_LINEAGE
+    protection_version: int = 0
+    recovery_version: int = 0
 
     @property
     def shown_uuid(self) -> str:

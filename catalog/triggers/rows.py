@@ -131,6 +131,7 @@ class _Trigger:
         transition: The state that clients see until it has done so, such as `Creating`.
         checks_account: Only 1.0.0rc2 reads it, and without it finds a stream or queue by its name alone.
         conversions: How often it has moved on to the successor of its stream, because its table was converted.
+            It is 1 for an adopted destination, which likewise reads its feed from the beginning.
     """
 
     id: str

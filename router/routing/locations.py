@@ -6,14 +6,14 @@ must no longer, or not yet, serve a table refuses (`catalog.stretch`).
 
 from typing import NamedTuple
 
-from catalog.strong_tables.quarantine import check_is_confirmed
+from catalog.strong_tables.quarantine import check_is_confirmed, is_new_copy
 from catalog.strong_tables.regions import stretch_regions
 from catalog.strong_tables.set_back import has_region_gone_back
 from catalog.strong_tables.settings import belong_together
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from router.routing.clusters import Cluster
-from runtime.cluster.copies import APART_REASON, stands_apart
+from runtime.cluster.copies import APART_REASON, is_copy, stands_apart
 
 
 class Location(NamedTuple):
@@ -67,7 +67,11 @@ def locate_serving(table: TableDescription, regional: Cluster, stretch: Cluster 
     location = locate(table, regional, stretch)
     check_is_confirmed(location.stored)
     if location.cluster is stretch and table.strong is not None:
-        regions = stretch_regions(location.cluster.catalog.view.settings)
+        settings = location.cluster.catalog.view.settings
+        regions, cluster_id = stretch_regions(settings), location.cluster.client.presumed_id
+        # A look-up can bring the table's row before the settings have been loaded.
+        if is_new_copy(cluster_id, settings) or (is_copy(cluster_id) and not regions):
+            raise _unavailable(table, "the stretch cluster is a copy that the regions must confirm")
         if regions and table.strong.region not in regions:
             # Its streams and destinations are about to end, and would lack a write that it acknowledged now.
             raise _unavailable(table, "another region has this one's place in the stretch cluster")

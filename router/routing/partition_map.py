@@ -25,6 +25,7 @@ from typing import Any, TypeAlias
 from catalog.quotas.checks import why_full
 from catalog.quotas.rows import Quotas
 from catalog.rows import PartitionRow, SettingRow
+from catalog.strong_tables.quarantine import IDENTITY
 from catalog.strong_tables.regions import STRETCH
 from catalog.strong_tables.settings import with_shared_settings
 from catalog.tables.system_tables import is_system
@@ -300,7 +301,7 @@ class PartitionMap:
                 elif isinstance(row, PartitionRow) and row.table_id in tables:
                     names.add(tables[row.table_id].name)
                 elif isinstance(row, Quotas) or (
-                    isinstance(row, SettingRow) and row.name == STRETCH
+                    isinstance(row, SettingRow) and row.name in (STRETCH, IDENTITY)
                 ):
                     names.update(view.tables)
         for name in sorted(names):

@@ -223,6 +223,11 @@ class ClusterClient:
         return self.identity.cluster_id
 
     @property
+    def presumed_id(self) -> str:
+        """The id of the cluster whose catalog is being used. It is known as soon as any node has answered."""
+        return self.identity.presumed_id
+
+    @property
     def is_discovered(self) -> bool:
         """Whether the catalog group's replicas are known."""
         return CATALOG_GROUP in self._groups

@@ -387,7 +387,7 @@ class Partitions(Host):
     """
 
     in_flight = 0
-    cluster_id = "harness"
+    cluster_id = presumed_id = "harness"
 
     def __init__(self, **host):
         super().__init__(**host)

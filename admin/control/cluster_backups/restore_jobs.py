@@ -358,9 +358,20 @@ class RestoreJobs:
         if changed.time_to_live != table.time_to_live:
             self._hold_deletions()  # so that the operator can still switch it off
         writes = [update(changed), *map(insert, change_jobs(table, changed, now_ms))]
-        if changed.stream != table.stream and (stream := new_stream(changed, now_ms)) is not None:
+        stream = new_stream(changed, now_ms) if changed.stream != table.stream else None
+        if stream is not None:
             writes.append(insert(replace(stream, tags=attached.stream_tags)))
-            if attached.stream_policy is not None:
+        elif table.is_remote and table.stream is not None and source.stream is not None:
+            # The region has adopted the stream from the stretch cluster, without tags and policy.
+            stream = view.streams.get((table.table_id, table.stream.label))
+            if stream is not None:
+                tags = tuple(sorted((dict(attached.stream_tags) | dict(stream.tags)).items()))
+                writes.append(update(replace(stream, tags=tags, version=stream.version + 1)))
+        if stream is not None:
+            has_policy = policy_row_name(table.table_id, stream.label) in view.rows(
+                ResourcePolicyRow
+            )
+            if attached.stream_policy is not None and not has_policy:
                 arns = stream_arns(
                     attached.stream_policy, source, self._arns(planned), stream.label
                 )

@@ -167,7 +167,12 @@ async def add_services(
     triggers: list[TriggerRow] = [*planned.mappings, *planned.destinations]
     for row in triggers:
         table = catalog.view.tables_by_id.get(table_ids.get(row.table_name, 0))
-        if table is not None and catalog.view.row(row_key(row)) is None:
+        # A strong table's replica may have adopted the destination from the stretch cluster.
+        is_there = isinstance(row, DestinationRow) and any(
+            table is not None and (each.table_id, each.arn) == (table.table_id, row.arn)
+            for each in catalog.view.rows(DestinationRow).values()
+        )
+        if table is not None and not is_there and catalog.view.row(row_key(row)) is None:
             # As for a client's call, the table's row orders this against the end of its recording of changes.
             touched = update(table.with_status(table.status))
             added = insert(bound(row, table, context.now_ms()))

@@ -7,7 +7,7 @@ from typing import Final
 from admin.control.conversions.handover import Surroundings
 from catalog.jobs import ending_stream, new_stream
 from catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
-from catalog.rows import StreamRow, stream_key
+from catalog.rows import StreamRow, stream_key, streams_range
 from catalog.strong_tables.streams import relabelled
 from catalog.tables.table_descriptions import TableDescription, stream_arn
 from datamodel.policies.moving import UnmovablePolicy, moved_document
@@ -36,12 +36,21 @@ async def hand_over_stream(
     Returns:
         The row to write in place of `own`, and the writes that go with it.
     """
-    changed = relabelled(own, stretch, now_ms)
+    rows = {}
+    if stretch is not None and own.is_remote and own.stream is not None:
+        rows = await fetch_streams(around.other.catalog, stretch)
+    changed = relabelled(own, stretch, rows, now_ms)
     catalog, region = around.regional.catalog, around.regional.name
-    return changed, await _succeed_stream(catalog, own, changed, region, around.account_id, now_ms)
+    return changed, await succeed_stream(catalog, own, changed, region, around.account_id, now_ms)
 
 
-async def _succeed_stream(
+async def fetch_streams(catalog: CatalogClient, table: TableDescription) -> dict[str, StreamRow]:
+    """Return the rows of a table's streams by label, as committed now."""
+    found = await catalog.fetch_range(*streams_range(table.table_id))
+    return {row.label: row for row in found if isinstance(row, StreamRow)}
+
+
+async def succeed_stream(
     catalog: CatalogClient,
     before: TableDescription,
     after: TableDescription,
@@ -49,13 +58,15 @@ async def _succeed_stream(
     account_id: str,
     now_ms: int,
 ) -> list[RowWrite]:
-    """Return the writes that end the stream of `before`, and let that of `after` succeed it."""
+    """Return the writes that end the stream of `before`, and let that of `after` succeed it, if it has one."""
     successor = new_stream(after, now_ms)
-    if before.stream is None or successor is None:
+    if before.stream is None:
         return []
     old = await catalog.fetch_row(stream_key(before.table_id, before.stream.label))
     if not isinstance(old, StreamRow):
-        return [insert(successor)]
+        return [] if successor is None else [insert(successor)]
+    if successor is None:
+        return [update(ending_stream(old))]
     ended = replace(ending_stream(old), successor=successor.label)
     policy = await _successors_policy(catalog, old, successor, region, account_id)
     # The policy comes first, so that no router learns of the stream without it.

@@ -10,6 +10,7 @@ recovery, even if there are two in a row.
 from collections.abc import Callable
 from dataclasses import replace
 
+from admin.control.conversions.successors import fetch_streams
 from admin.control.features import AdminContext
 from admin.control.jobs import NotYet, Waits
 from admin.control.nodes import fetch_statuses, leaders
@@ -17,10 +18,12 @@ from admin.control.placing.lost_disks import is_gone
 from admin.control.reconcilers import Reconciler
 from admin.control.recovery.strong_tables import INTERVAL_S, RETRY_S
 from admin.control.schedule import Schedule
+from admin.control.strong_tables.streams import fetch_replica
 from admin.control.tables.partitions import PartitionLifecycle
 from catalog.job_kinds import MAKE_REGIONAL, Step
 from catalog.jobs import rules_job
-from catalog.rows import CATALOG_GROUP, JobRow, StreamRow, TableRow, streams_range
+from catalog.rows import CATALOG_GROUP, JobRow, StreamRow, TableRow
+from catalog.strong_tables.membership import next_stretch_row
 from catalog.strong_tables.quarantine import awaited, confirmed, why_unconfirmed, with_quarantine
 from catalog.strong_tables.regions import STRETCH
 from catalog.strong_tables.set_back import has_region_gone_back, has_stretch_gone_back
@@ -137,16 +140,19 @@ class Confirmations(Reconciler):
 
     async def _agrees(self, stretch: TableRow) -> bool:
         """Return whether this region has not taken a stretch table's items, and its streams are recorded."""
-        own = await self._catalog.fetch_table(stretch.name)
+        replica = await fetch_replica(self._catalog, stretch.name)
+        own, destinations = (None, ()) if replica is None else (replica.table, replica.begun)
         if own is not None:
             # A conversion that has drained the lost partitions may be committing, also since the row was read.
             job = await self._catalog.fetch(JobRow, MAKE_REGIONAL.job_id(own.table_id))
             is_committing = job is not None and job.step in (Step.FENCE, Step.CLOSE)
             if is_committing or has_stretch_gone_back(own, stretch):
                 return False
-        found = await self._stretch.fetch_range(*streams_range(stretch.table_id))
-        rows = {row.label: row for row in found if isinstance(row, StreamRow)}
-        if next_recording(stretch, rows, own, self._region, int(self._wall_clock() * 1000)):
+        if next_stretch_row(stretch, own, self._region) != stretch:
+            return False  # its deletion protection may be newer
+        rows = await fetch_streams(self._stretch, stretch)
+        now_ms = int(self._wall_clock() * 1000)
+        if next_recording(stretch, rows, own, self._region, now_ms, destinations):
             return False
         if any(row.status == "ENABLING" for row in rows.values()):
             return False

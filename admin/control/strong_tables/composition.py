@@ -6,6 +6,7 @@ from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.strong_tables.conversion.composition import Conversions
+from admin.control.strong_tables.copies import CopyQuarantine
 from admin.control.strong_tables.founding import StretchFounding
 from admin.control.strong_tables.members import MemberReconciler
 from admin.control.strong_tables.state import StretchGauges
@@ -35,6 +36,14 @@ class StrongTablesFeature(Feature):
         if stretch_regions:
             setting = stretch_setting(stretch_regions, is_one_process=is_one_process)
             reconcilers.append(StretchFounding(context.catalog, setting))
+            reconcilers.append(
+                CopyQuarantine(
+                    context.catalog,
+                    tables.partitions,
+                    lambda: context.client.cluster_id,
+                    context.platform.wall_clock,
+                )
+            )
         elif context.stretch is not None:
             reconcilers.append(StretchFounding(context.catalog, SettingRow(HAS_STRETCH, {})))
         gauges = StretchGauges(
@@ -54,7 +63,11 @@ class StrongTablesFeature(Feature):
             )
             reconcilers.append(
                 ReplicaStreamReconciler(
-                    context.catalog, context.stretch, context.region, platform.wall_clock
+                    context.catalog,
+                    context.stretch,
+                    context.region,
+                    context.account_id,
+                    platform.wall_clock,
                 )
             )
             conversions = Conversions(context, context.stretch, tables.partitions)

@@ -5,8 +5,9 @@ cluster.
 from dataclasses import dataclass
 
 from admin.triggers.context import TriggerContext, TriggerError
-from catalog.strong_tables.streams import is_deleted_replica, stretch_label
-from catalog.triggers.rows import MappingRow, TriggerRow
+from catalog.strong_tables.recordings import must_be_adopted, stretch_label
+from catalog.strong_tables.streams import is_deleted_replica
+from catalog.triggers.rows import MappingRow, TriggerRow, TriggerState
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.stretch import StretchConnection
@@ -58,6 +59,10 @@ async def source_of(context: TriggerContext, row: TriggerRow) -> Source:
     # The feeds also have the shards of other regions' streams, over the same records.
     stretch, label = stretch_of(context), stretch_label(table, table.feed_label)
     if (holder := await stretch.fetch_row_of(table)) is not None and table.feed_label:
+        member = None if holder.strong is None else holder.strong.member(context.account.region)
+        state = context.view.rows(TriggerState).get(row.id)
+        if table.status != "DELETING" and must_be_adopted(row, state, member):
+            raise TriggerError("The region's catalog has gone back, and adopts the destination")
         return await _in_stretch_cluster(context, holder.table_id, label)
     if is_deleted_replica(table):
         # A replaced region has no member that keeps the stretch row. The recording's row still keeps the feeds.

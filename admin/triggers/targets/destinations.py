@@ -25,7 +25,8 @@ from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
 from admin.triggers.targets.kafka import TOO_LARGE, Fence, Message, Producer
 from admin.triggers.targets.truncating import truncated
-from catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
+from catalog.strong_tables.recordings import stretch_label
+from catalog.strong_tables.streams import CONVERTING, is_converting
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
 from proto.wire.feed_messages import FeedRecord

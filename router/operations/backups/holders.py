@@ -53,11 +53,12 @@ async def find_archive(table: TableDescription, at_ms: int | None, call: Call) -
     if own is None or not is_on(own):
         return None
     if at_ms is not None:
-        known = [Archive(services.regional, own)]
+        known: list[Archive] = []
         if (stretch := services.stretch) is not None:
             rows = archives_of(stretch.catalog.view, services.region, table.uuid)
             known += (Archive(stretch, limited_to(row, own)) for row in rows if is_on(row))
-        for archive in known:
+        # The region's own comes last: after going back behind the conversion, it has archived old items.
+        for archive in (*known, Archive(services.regional, own)):
             moment = moment_at(archive.row, at_ms, now)
             if moment is not None and moment.is_fixed:
                 return await _refreshed(archive, own, call)

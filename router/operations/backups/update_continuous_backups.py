@@ -18,6 +18,7 @@ from router.operations.backups.backup_access import check_can_archive
 from router.operations.backups.holders import strong_recovery
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, hold, left_s, named_table, now_ms
+from router.tables.own_settings import with_recovery_version
 from runtime.cluster.catalog import WritePlan, insert, unchanged, update
 
 
@@ -34,14 +35,15 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
             raise no_such_table(name)
         row = await catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
         changed = switched(row, table, asked, now_ms(call))
+        versioned = with_recovery_version(table, call)
         if changed is None or changed is row:
-            return [], (table, row)
+            return [] if versioned is table else [update(versioned)], (table, row)
         if is_on(changed) and not is_on(row):
             if not table.for_clients.serves_items:
                 raise no_such_table(name)
             _check_can_switch_on(table, call)
-        writes = [insert(changed) if row is None else update(changed), unchanged(table)]
-        return writes, (table, changed)
+        known = unchanged(table) if versioned is table else update(versioned)
+        return [insert(changed) if row is None else update(changed), known], (table, changed)
 
     table, written = await change_catalog(call, plan)
     if written is not None and is_on(written):

@@ -14,6 +14,7 @@ from catalog.global_tables.shared_settings import noted
 from catalog.jobs import change_jobs
 from catalog.strong_tables.descriptions import as_answered
 from catalog.strong_tables.member_updates import is_about_members
+from catalog.strong_tables.recordings import check_is_not_behind
 from catalog.strong_tables.refusals import (
     check_can_be_shared,
     check_replica_can_change,
@@ -53,6 +54,7 @@ from router.tables.management import (
     stream_writes,
     with_billing_mode,
 )
+from router.tables.own_settings import with_protection_version
 from router.tables.stretch_rows import (
     change_shared_settings,
     fetch_if_strong,
@@ -87,9 +89,8 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
         if not is_about_one_replica(request):
             return await _update_stretch_row(request, replica, call)
         if request.StreamSpecification is not None:
-            await fetch_settled_stretch_row(
-                replica, call
-            )  # the row here may not know of a conversion yet
+            # The row here may not know of a conversion yet, or of its own stream.
+            check_is_not_behind(replica, await fetch_settled_stretch_row(replica, call))
     if is_about_disassociation(request):
         return _answer(await update_disassociation(request, name, call), call)
     return await _update_row(request, name, change_replicas, call)
@@ -118,6 +119,8 @@ async def _update_row(
                 check_replicas_are_settled(table)
             updated = update_table(request, table, now, services.change_limits, key)
             changed = with_scaling(noted(table, updated.table, now), scaling, call)
+            if request.DeletionProtectionEnabled is not None:
+                changed = with_protection_version(table, changed, call)
             updated = replace(updated, table=changed)
         updates[:] = [updated]
         writes = [insert(job) for job in change_jobs(table, updated.table, now)]

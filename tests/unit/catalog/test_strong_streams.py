@@ -41,10 +41,15 @@ def test_a_region_changes_only_its_own_streams():
     assert next_recording(table, rows, replica(B), B, 6) is None
 
 
-@pytest.mark.parametrize("own", [None, replica(A), replace(streaming(A), status="DELETING")])
-def test_recording_ends_with_the_stream_or_the_replica(own):
+def test_recording_ends_with_the_stream():
+    own = replace(streaming(A), stream=None)
     table, (row,) = next_recording(*recording(streaming(A)), own, A, 6)
     assert (recorded_labels(table), row.status) == ([], "DISABLING")
+
+
+@pytest.mark.parametrize("own", [None, replica(A), replace(streaming(A), strong=None)])
+def test_a_region_that_has_forgotten_its_stream_or_its_replica_ends_nothing(own):
+    assert next_recording(*recording(streaming(A)), own, A, 6) is None
 
 
 @pytest.mark.parametrize("own", [None, replace(streaming(A), status="DELETING")])
@@ -100,7 +105,7 @@ def test_the_successor_is_recorded_before_the_converting_region_knows_its_label(
     entering = replace(own, strong=replace(own.strong, phase="ENTERING", home=A))
     table, (row,) = with_successor(stretch(), entering, 5)
     assert next_recording(table, {row.label: row}, entering, A, 6) is None
-    converting = relabelled(own, table, 2 * 10**12)
+    converting = relabelled(own, table, {row.label: row}, 2 * 10**12)
     assert converting.stream.label != LABEL
     assert new_stream(converting, 9).shard_label == row.label
 
