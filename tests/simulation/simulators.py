@@ -111,6 +111,7 @@ SIMULATORS = {
         "`quorate recover` in a cluster with a strong table",
         "operator.strong.play:simulate_recovery",
     ),
+    "strong-set-backs": _in("strong.set_backs", "a strong table whose catalogs go back in time"),
     "stamps": Simulator("restores of a table with future stamps", "scenes.clocks.stamps:simulate"),
     "dates": Simulator(
         "a table's past after runs with a wrong date",

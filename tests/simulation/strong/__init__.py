@@ -11,4 +11,5 @@ Scenes use the first two modules. The others are the simulator `strong`; read `p
     streams.py       what must hold of streams
     checks.py        what must hold of votes, and of all clusters in the end
     mutations.py     the planted bugs
+    set_backs/       another simulator, in which the catalogs go back in time
 """
