@@ -193,16 +193,17 @@ async def archives(
         listed = await _read_if_whole(store, each.key, ListedArchive, on_damage)
         if listed is not None and table_name in (None, listed.row.table_name):
             windows = [
-                await _as_stored(store, w, idle.get(w.folder), on_damage)
+                await stored_window(store, w, idle.get(w.folder), on_damage)
                 for w in listed.row.windows
             ]
             found.append(ListedArchive(replace(listed.row, windows=tuple(windows)), listed.table))
     return found
 
 
-async def _as_stored(
-    store: ObjectStore, window: Window, idle: Window | None, on_damage: OnDamage
+async def stored_window(
+    store: ObjectStore, window: Window, idle: Window | None, on_damage: OnDamage = log_damage
 ) -> Window:
+    """Return a window with the times that the store has of it. `idle` is its entry in `idle_windows`."""
     progress = await read_progress(store, window.folder, window.latest_us, on_damage)
     if progress is None or not progress.latest_us:
         return Window(window.folder)

@@ -13,6 +13,7 @@ from admin.control.backups.imports.error_lists import ErrorLists
 from admin.control.backups.imports.jobs import ImportJobs
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import LongSteps
+from admin.control.backups.lost_windows import LostWindows
 from admin.control.backups.old_records import OldRecords
 from admin.control.backups.past.moments import Moments
 from admin.control.backups.publisher import Publisher
@@ -65,7 +66,8 @@ class Backups(Feature):
         )
         self._acts = context.acts
         self.deletes = Deletes(prefix, platform.now, platform.registry)
-        self.publisher = Publisher(prefix, self.deletes, wall_clock)
+        lost = LostWindows(catalog, prefix, wall_clock)
+        self.publisher = Publisher(prefix, self.deletes, lost, wall_clock)
         self.reconciler = ArchiveReconciler(
             catalog,
             client,
@@ -89,7 +91,7 @@ class Backups(Feature):
         self.long_steps = LongSteps()
         self.reconcilers = (
             self.reconciler,
-            Sweeper(catalog, prefix, self.deletes, context.platform.deletion_clock),
+            Sweeper(catalog, prefix, self.deletes, lost, context.platform.deletion_clock),
             OldRecords(catalog, prefix, context.platform.deletion_clock),
             self.erasures,
             Ancestry(catalog, self.cuts, prefix),

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from admin.control.backups.deletes import Deletes
+from admin.control.backups.lost_windows import LostWindows
 from admin.control.backups.progress import has_lost_split, progress_of
 from admin.control.backups.read_back import read_back
 from admin.control.backups.store_prefix import StorePrefix
@@ -101,10 +102,15 @@ class Publisher:
     """
 
     def __init__(
-        self, prefix: StorePrefix, deletes: Deletes, wall_clock: Callable[[], float]
+        self,
+        prefix: StorePrefix,
+        deletes: Deletes,
+        lost: LostWindows,
+        wall_clock: Callable[[], float],
     ) -> None:
         self._prefix = prefix
         self._deletes = deletes
+        self._lost = lost
         self._wall_clock = wall_clock
         self._publishing = asyncio.Semaphore(PUBLISHING_MAX)
         self._reading = asyncio.Semaphore(READING_MAX)
@@ -313,7 +319,8 @@ class Publisher:
         earliest_us = row.windows[0].earliest_us
         clocks = row.spoiled, row.leaps
         listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us, clocks
-        if listed != known.listed:
+        # After an adoption, the next round lists the new row.
+        if listed != known.listed and not await self._lost.adopt(table):
             key = listed_key(self._prefix.folder, table.name, table.uuid)
             await self._prefix.store.put(
                 key, encode_document(ListedArchive(row, table_text(table)))

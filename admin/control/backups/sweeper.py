@@ -4,6 +4,7 @@ The order makes it safe. First the table's row stops offering old times; a job t
 written together with the row that offered its moment. Then, if no such job is there, objects go.
 
 Nothing is swept while deletions are paused, not even what the catalog calls deleted: it may have been set back.
+Nor is a window that such a catalog has missed (`lost_windows.py`).
 """
 
 import logging
@@ -12,6 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.deletes import Deletes
+from admin.control.backups.lost_windows import LostWindows
 from admin.control.backups.pins import Manifests, Pins
 from admin.control.backups.publisher import PROGRESS_KEPT
 from admin.control.backups.store_prefix import StorePrefix
@@ -33,6 +35,7 @@ from runtime.archive.formats import (
     progress_closed_us,
     table_folder,
 )
+from runtime.archive.identity import watch_identity
 from runtime.archive.listing import progress_keys, read_progress
 from runtime.archive.plans import WindowReader, uncovered
 from runtime.cluster.catalog import CatalogClient, WriteConflict, remove, update
@@ -59,12 +62,14 @@ class Sweeper(Reconciler):
         catalog: CatalogClient,
         prefix: StorePrefix,
         deletes: Deletes,
+        lost: LostWindows,
         deletion_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[SOON_S])
         self._catalog = catalog
         self._prefix = prefix
         self._deletes = deletes
+        self._lost = lost
         self._deletion_clock = deletion_clock
         self._manifests = Manifests(prefix)
         # When each table was last swept, and its period and backups then.
@@ -76,22 +81,27 @@ class Sweeper(Reconciler):
 
         def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
             if new is None:
+                if old is not None and old.period_days:
+                    self.schedule.wake()  # only a catalog that goes back loses such a row
                 return
             if old is not None and (
                 new.period_days < old.period_days or _inheritance(new) != _inheritance(old)
             ):
                 self.schedule.wake()
-            # A recovery of the catalog can bring back a row that offers times which a sweep has deleted.
+            # A recovery of the catalog can bring back a row that offers times which a sweep has deleted, or one
+            # from before recovery was switched on.
             offers_times = any(window.latest_us for window in new.windows)
-            if offers_times and (old is None or new.version < old.version):
+            if offers_times if old is None else new.version < old.version:
                 self._swept.pop(new.table_id, None)
                 self.schedule.wake()
 
+        watch_identity(catalog, self.schedule.wake)
         catalog.watch(BackupRow, handle_backup)
         catalog.watch(ArchiveRow, handle_archive)
 
     async def reconcile(self) -> None:
         """Delete what is due."""
+        await self._adopt()
         view, now_ms = self._catalog.view, int(self._deletion_clock() * 1000)
         if not now_ms:
             self.schedule.postpone()  # deletions are paused
@@ -132,6 +142,17 @@ class Sweeper(Reconciler):
         if due:
             self.schedule.run_again()
 
+    async def _adopt(self) -> None:
+        """Switch recovery on again where the catalog has lost that. It deletes nothing, so no pause holds it up."""
+        if self._prefix.given is None:
+            return
+        try:
+            await self._lost.adopt_where_off()
+        except (StoreRefused, Damaged) as error:  # trying again soon would not help
+            log.warning("lost windows are not looked for", extra={"reason": str(error)})
+        except (StoreError, WriteConflict):
+            self.schedule.run_again()
+
     def _due(self, now_ms: int) -> dict[int, object]:
         """The tables that have changed since their last sweep, or whose last one is old; and their states."""
         view = self._catalog.view
@@ -154,12 +175,15 @@ class Sweeper(Reconciler):
     async def _sweep(self, table_id: int, now_ms: int) -> bool:
         """Delete what is due of one table; returns whether that could be done now."""
         view, store = self._catalog.view, self._prefix.store
-        row = view.rows(ArchiveRow).get(row_name(table_id))
         if self._is_in_use(table_id):
             return False
+        if (table := view.tables_by_id.get(table_id)) is not None:
+            await self._lost.adopt(table)
+        row = view.rows(ArchiveRow).get(row_name(table_id))
         # Folders before the row: a window that is opened in between is then in the row, or not listed.
         prefix = "" if row is None else f"{table_folder(self._prefix.folder, row.table_uuid)}/"
         folders = [prefix + name for name in await store.folders(prefix)] if prefix else []
+        spared = set() if row is None else await self._spared(row, now_ms)
         if row is not None:
             row = await self._narrow(row, folders, now_ms)
         deleted = [each for each in self._backups(table_id) if each.status == "DELETED"]
@@ -172,18 +196,25 @@ class Sweeper(Reconciler):
         )
         if row is not None:
             # Readers without the catalog need the old table's listing until its successor's is written.
-            if not row.period_days and not has_only_inherited(self._successor(row)):
+            if not (row.period_days or spared or has_only_inherited(self._successor(row))):
                 await self._deletes.delete(
                     [listed_key(self._prefix.folder, row.table_name, row.table_uuid)]
                 )
-            await self._delete_unneeded(row, folders, now_ms)
+            await self._delete_unneeded(row, [e for e in folders if e not in spared], now_ms)
         for each in deleted:
             if not each.failure or each.expires_ms <= now_ms:
                 await self._catalog.write([remove(each)])
-        is_needed = table_id in view.tables_by_id or self._backups(table_id)
+        is_needed = table_id in view.tables_by_id or self._backups(table_id) or spared
         if row is not None and not (is_needed or row.windows or row.period_days):
             await self._catalog.write([remove(row)])
         return row is None or row.period_days > 0 or row.successor_id > 0 or not row.windows
+
+    async def _spared(self, row: ArchiveRow, now_ms: int) -> set[str]:
+        """Return the folders of the windows that a row has missed and has not adopted, while their period lasts."""
+        lost = await self._lost.find(row)
+        if lost is None:
+            return set()
+        return {each.folder for each in narrowed_to_period(lost, "", now_ms).windows}
 
     def _successor(self, row: ArchiveRow | None) -> ArchiveRow | None:
         rows = self._catalog.view.rows(ArchiveRow)

@@ -176,7 +176,8 @@ class Holders:
                     continue
                 last_ms = 0  # without a row, nothing sweeps it
                 if (row := rows.get(row_name(listed.row.table_id))) is not None:
-                    end_ms = lost[-1].latest_us // 1000 + row.period_days * MS_PER_DAY
+                    days = max(row.period_days, listed.row.period_days)
+                    end_ms = lost[-1].latest_us // 1000 + days * MS_PER_DAY
                     last_ms = max(end_ms, self._now_ms())
                 holder = Holder("archive", lost[-1].folder.rpartition("/")[0], last_ms)
                 for uuid in uuids_of(table_of_text(listed.table)):
