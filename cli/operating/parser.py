@@ -197,6 +197,11 @@ def add_recover(commands: Commands) -> None:
     )
     add_consent(
         recover,
+        "--discard-unknown",
+        "delete the partitions of tables that the surviving catalog does not know, which may be their last copy",
+    )
+    add_consent(
+        recover,
         "--without-region",
         "let tables in quarantine serve without waiting for this region, which can lose writes; naming two"
         " lets the third acknowledge writes alone. In a region, name `stretch`",
@@ -232,6 +237,7 @@ def _recover(flags: argparse.Namespace) -> int:
         is_confirmed=flags.yes,
         without_regions=flags.without_region,
         discards_damaged=flags.discard_damaged,
+        discards_unknown=flags.discard_unknown,
     )
     if flags.admin_flags or is_deployed(flags):
         return run(flags.admin_flags)

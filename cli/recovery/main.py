@@ -12,7 +12,7 @@ from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
 from cli.recovery.quarantine import OtherClusters, check_waived, with_evidence
 from cli.recovery.survey import CannotRecover, Disks
-from cli.recovery.wording import describe, describe_quarantines
+from cli.recovery.wording import describe, describe_quarantines, why_refused
 from runtime.process.all_settings import parser_of
 from runtime.process.platform import Platform
 from runtime.process.tls_setup import with_tls
@@ -28,6 +28,7 @@ def recover(
     has_stretch: bool = False,
     without_regions: Collection[str] = (),
     discards_damaged: bool = False,
+    discards_unknown: bool = False,
 ) -> int:
     """Show the plan, and carry it out if it `is_confirmed`; return the exit code.
 
@@ -39,6 +40,7 @@ def recover(
         has_stretch: Whether the cluster has a stretch cluster, even if the flags name none.
         without_regions: The regions that recovered tables do not wait for.
         discards_damaged: Whether a table's partition whose only copy is damaged begins again empty.
+        discards_unknown: Whether the last copy of a table that the catalog does not know may be deleted.
     """
     flags = parser_of(ADMIN, "Recover from the loss of a majority.").parse_args(admin_flags)
     logging.disable(logging.WARNING)  # each silent address would say so many times
@@ -52,7 +54,9 @@ def recover(
         platform = with_tls(platform, flags, ADMIN)
         disks = Disks(platform, flags.catalog, finds_others=finds_others)
         others = OtherClusters(has_stretch or bool(flags.stretch_catalog), without_regions)
-        return await _recover(platform, disks, names, is_confirmed, others, discards_damaged)
+        return await _recover(
+            platform, disks, names, is_confirmed, others, discards_damaged, discards_unknown
+        )
 
     try:
         plan = asyncio.run(run())
@@ -77,6 +81,7 @@ async def _recover(
     is_confirmed: bool,
     others: OtherClusters,
     discards_damaged: bool,
+    discards_unknown: bool,
 ) -> Plan:
     survey = await disks.survey()
     plan = plan_recovery(survey, may_discard=survey.replicas if discards_damaged else ())
@@ -96,10 +101,14 @@ async def _recover(
             f"{', '.join(unnamed)} would be given up for good; nothing was changed. If a disk can come back,"
             f" start its node instead. If all are lost, give{lost}"
         )
+    if is_confirmed and not discards_unknown and (refusal := why_refused(survey, plan)):
+        raise CannotRecover(refusal)
     if not is_confirmed:
         if plan.has_work:
             print("\nNothing was changed. If one of these disks can come back, start it instead.")
             print(f"Otherwise run the command again with --yes{lost}")
+            if plan.last_copies:
+                print("That is refused without --discard-unknown: see LAST COPY above.")
         elif others.waived:
             print("\nNothing was changed. Run the command again with --yes.")
         return plan

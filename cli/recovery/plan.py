@@ -15,7 +15,7 @@ from itertools import pairwise
 
 from admin.control.tables.partition_owners import PartitionOwners
 from catalog.job_kinds import DELETE_TABLE
-from catalog.rows import CATALOG_GROUP, PartitionRow
+from catalog.rows import CATALOG_GROUP, NEXT_TABLE_ID, PartitionRow
 from cli.recovery.survey import CannotRecover, Copy, Survey
 from datamodel.items.key_encoding import index_of_key
 from proto.wire.feed_messages import EMPTIED
@@ -50,6 +50,7 @@ class Plan:
         vanished: The rows of groups without any copy. A survivor covers their keys, or they are holes.
         holes: The ranges that begin again empty.
         forgotten: A copy of each group of a table or index that the catalog does not know.
+        last_copies: Those of them whose items may be nowhere else. Their deletion needs consent.
         damaged: A copy of each lost group that has only damaged ones. These are left as they are.
         discarded: The lost groups that have only damaged copies, and give those up; and emptied ones.
         closed: The replicas of lost groups that do not go on.
@@ -63,6 +64,7 @@ class Plan:
     vanished: list[PartitionRow] = field(default_factory=list)
     holes: list[Hole] = field(default_factory=list)
     forgotten: list[Copy] = field(default_factory=list)
+    last_copies: list[Copy] = field(default_factory=list)
     damaged: list[Copy] = field(default_factory=list)
     discarded: set[int] = field(default_factory=set)
     closed: list[Copy] = field(default_factory=list)
@@ -104,11 +106,14 @@ def plan_recovery(
     for group in silent:
         if (copies := survey.copies(group)) and survey.best_copy(group) is None:
             is_index = bool(index_of_key(copies[0].held.partition.start))
-            if is_index or group in may_discard:
+            # One that a lost catalog does not know is forgotten instead, so that the plan names it.
+            is_known = not plan.has_lost_catalog or _row_around(survey.catalog, copies[0])
+            if is_index or (group in may_discard and is_known):
                 plan.discarded.add(group)
     if plan.has_lost_catalog:
         plan.discarded.update(_emptied_groups(survey))
     ranges = _sort_groups(survey, plan, silent)
+    plan.last_copies = [each for each in plan.forgotten if _may_be_last(survey.catalog, each)]
     for row in _changed_rows(survey.catalog, plan):
         plan.holes += _holes(row, ranges.get((row.table_id, row.index), []))
     stay = {copy.held.partition.group for copy in plan.damaged}
@@ -119,6 +124,22 @@ def plan_recovery(
     plan.partial = _partial_transactions(survey, plan)
     _assert_keeps_survivors(plan)
     return plan
+
+
+def _may_be_last(view: CatalogView, copy: Copy) -> bool:
+    """Return whether a forgotten group may have items that are nowhere else, and that nobody has deleted.
+
+    Its count of items proves nothing, since its log may have more.
+    """
+    partition = copy.held.partition
+    if index_of_key(partition.start) or copy.held.fence == EMPTIED:
+        return False
+    table = view.tables_by_id.get(partition.table_id)
+    if table is not None:
+        return table.status != "DELETING"
+    # A table is entered in the write that takes its id. So one with an id that is taken has been deleted.
+    counter = view.settings.get(NEXT_TABLE_ID)
+    return counter is None or partition.table_id >= int(counter.values["value"])
 
 
 def _emptied_groups(survey: Survey) -> Iterator[int]:

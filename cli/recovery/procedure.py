@@ -12,7 +12,8 @@ of the command or of a node the same command finishes the work.
 Invariants:
 
 - No disk is given up that the operator was not shown, unless an earlier run has given it up (`_plan_again`).
-- No damaged copy of a table's items is discarded that the operator was not shown.
+- No damaged copy of a table's items is discarded that the operator was not shown, nor the last copy of a table that
+  the catalog does not know.
 - A survivor is restarted only after the silent disks are given up, and the group's other replicas are closed.
   Otherwise the old members could form a second majority.
 - The catalog follows the plan before any partition restarts. A restarted group no longer looks lost, so a
@@ -62,11 +63,11 @@ async def carry_out(
             await _waive(platform, disks, others)
         return shown
     # Until now the silent disks could still have changed the survivors, so the first survey may be outdated.
-    survey, plan = await _plan_again(disks, given_up, (), shown.discarded)
+    survey, plan = await _plan_again(disks, given_up, (), shown)
     await _close_others(disks, plan)
     await gathered(_commit_logs(disks, plan, *each) for each in _by_node(plan).items())
     for _ in range(ATTEMPTS_MAX):
-        survey, plan = await _plan_again(disks, given_up, plan.survivors, shown.discarded)
+        survey, plan = await _plan_again(disks, given_up, plan.survivors, shown)
         await _close_others(disks, plan)
         writes = catalog_writes(survey, plan, survey.time_ms(platform.wall_clock), others)
         if plan.has_lost_catalog:
@@ -102,14 +103,20 @@ async def _give_up(disks: Disks, survey: Survey, node_ids: Collection[str]) -> N
 
 
 async def _plan_again(
-    disks: Disks, given_up: set[str], lost: Collection[int], discarded: Collection[int]
+    disks: Disks, given_up: set[str], lost: Collection[int], shown: Plan
 ) -> tuple[Survey, Plan]:
-    """Survey and plan anew. Raises `CannotRecover` if that would give up a disk that the operator was not shown."""
+    """Survey and plan anew. Raises `CannotRecover` if that would give up more than the operator was shown."""
     survey = await disks.survey()
-    plan = plan_recovery(survey, lost, discarded)
+    plan = plan_recovery(survey, lost, shown.discarded)
     if more := plan.given_up - given_up:
         raise CannotRecover(f"{', '.join(sorted(more))} would have to be given up too")
+    if _unknown_tables(plan) - _unknown_tables(shown):
+        raise CannotRecover("more partitions that the catalog does not know would be deleted")
     return survey, plan
+
+
+def _unknown_tables(plan: Plan) -> set[int]:
+    return {copy.held.partition.table_id for copy in plan.last_copies}
 
 
 async def _close_others(disks: Disks, plan: Plan) -> None:

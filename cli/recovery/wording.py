@@ -12,7 +12,7 @@ from catalog.triggers.rows import DestinationRow, MappingRow
 from cli.recovery.key_conversions import finished_conversions, maybe_converted
 from cli.recovery.plan import Plan
 from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
-from cli.recovery.survey import Survey
+from cli.recovery.survey import Copy, Survey
 from datamodel.formatting import iso_time_ms
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
@@ -29,10 +29,17 @@ _DAMAGED: Final = (
     " `quorate backups` shows, with `quorate restore --table NAME --to NEW --time TIME`.",
     "Then run this command with --discard-damaged. Until then, changes and deletions of these tables may wait.",
 )
+_UNKNOWN: Final = (
+    "They cannot serve without their tables' definitions and keys, which only a newer catalog has. Start a node"
+    " that has one, if you can.",
+    "Otherwise --discard-unknown DELETES them. Their backups and recovery windows stay in the store, where another"
+    " cluster finds them with `quorate restore --from`. Without those, first take a snapshot of the disks"
+    " that answer.",
+)
 _BACKUPS: Final = (
-    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery window"
-    " may be deleted, so restore what you need of it first, in another cluster with `quorate restore --from`. A"
-    " deleted one may be listed. Run `quorate backups verify`"
+    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. Newer recovery windows"
+    " stay too: a regional table gets them back, with recovery on, and another cluster finds the rest with"
+    " `quorate restore --from`. A deleted one may be listed. Run `quorate backups verify`"
 )
 _CATALOG: Final = (
     "Changes of the catalog after its time may be undone:",
@@ -101,13 +108,17 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
                 yield f"    what {copy.node_id} has of it is DELETED: {copy.held.fault}"
     if any(not hole.row.index for hole in plan.holes):
         yield "A transaction that touched these keys keeps its other parts, or loses them if it was under way."
-    if plan.forgotten:
-        yield ""
-        yield "The catalog that is left does not know these partitions. They are DELETED:"
-    for copy in plan.forgotten:
-        yield f"  {names.of(copy.held.partition)}: {counted(copy.held.item_count, 'item')}"
-    if plan.forgotten or (plan.holes and any(copy.held.fault for copy in plan.closed)):
+    if plan.holes and any(copy.held.fault for copy in plan.closed):
         yield "What is DELETED may be the last copy. Take a snapshot of the disks that answer before you go on."
+    if unneeded := [copy for copy in plan.forgotten if copy not in plan.last_copies]:
+        yield ""
+        yield "These partitions of unknown indexes, and of deleted or moved tables, are deleted:"
+        yield from map(names.with_count, unneeded)
+    if plan.last_copies:
+        yield ""
+        yield "The catalog that is left does not know these partitions, which may be the LAST COPY of their items:"
+        yield from map(names.with_count, plan.last_copies)
+        yield from _UNKNOWN
     yield from _key_conversions(survey, plan)
     if plan.damaged:
         yield ""
@@ -122,6 +133,16 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"  {transaction.hex()}: {'; '.join(filter(None, map(names.of_item, sorted(keys))))}"
     if lines := list(_triggers(survey.catalog, plan)):
         yield from ("", "Triggers go on by themselves:", *lines)
+
+
+def why_refused(survey: Survey, plan: Plan) -> str:
+    """Say why a plan needs `--discard-unknown`; empty if it does not."""
+    names = _Names(survey)
+    listed = ", ".join(names.of(copy.held.partition) for copy in plan.last_copies)
+    return listed and (
+        f"{listed} would be deleted, and may be the last copy; nothing was changed. Start a node with a newer"
+        " catalog, or give --discard-unknown"
+    )
 
 
 def describe_quarantines(view: CatalogView, plan: Plan, others: OtherClusters) -> Iterator[str]:
@@ -208,6 +229,9 @@ class _Names:
             indexes = () if table is None else table.global_indexes
             name += f"/{next((each.name for each in indexes if each.number == number), number)}"
         return f"group {group} of {name}"
+
+    def with_count(self, copy: Copy) -> str:
+        return f"  {self.of(copy.held.partition)}: {counted(copy.held.item_count, 'item')}"
 
     def of_item(self, key: bytes) -> str:
         """Name an item by its table and key; empty for one of a hidden table."""

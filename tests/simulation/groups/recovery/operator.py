@@ -6,7 +6,7 @@ from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
 from cli.recovery.quarantine import OtherClusters, with_evidence
 from cli.recovery.survey import CannotRecover, Disks
-from cli.recovery.wording import describe, describe_quarantines
+from cli.recovery.wording import describe, describe_quarantines, why_refused
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess, platform
 from tests.simulation.clusters.world import Process
@@ -20,6 +20,7 @@ class Operator(Process):
         has_stretch: Whether it gets `--stretch-catalog`.
         without_regions: The values of `--without-region`.
         discards_damaged: Whether it gets `--discard-damaged`.
+        discards_unknown: Whether it gets `--discard-unknown`.
         shown: The plan of each run that got so far.
         lines: What those runs have printed.
         on_plan: Gets each of these before it is carried out.
@@ -36,6 +37,7 @@ class Operator(Process):
         self.outcome: str | None = None
         self.without_regions: Sequence[str] = ()
         self.discards_damaged = False
+        self.discards_unknown = True
         self.has_stretch = bool(cluster.admins[0].options.stretch.catalog)
         self._seeds = cluster.admins[0].options.catalog
 
@@ -59,6 +61,8 @@ class Operator(Process):
                 self.lines.append(line)
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
+            if not self.discards_unknown and (refusal := why_refused(survey, plan)):
+                raise CannotRecover(refusal)
             self.shown.append(plan)
             self.on_plan(plan)
             await carry_out(own, disks, survey, plan, others)

@@ -9,7 +9,14 @@ from admin.control.moves import replica_jobs
 from admin.control.placing import split_state
 from admin.control.placing.lost_disks import LostReplica
 from catalog.access_rows import KeyringRow
-from catalog.rows import CATALOG_RANGE, NEXT_GROUP_ID, PartitionRow, ReplicaRow, SettingRow
+from catalog.rows import (
+    CATALOG_RANGE,
+    NEXT_GROUP_ID,
+    NEXT_TABLE_ID,
+    PartitionRow,
+    ReplicaRow,
+    SettingRow,
+)
 from catalog.stored_rows import row_item
 from catalog.stretch import Quarantine
 from catalog.strong_tables.regions import stretch_setting
@@ -25,7 +32,7 @@ from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import encode_key, partition_bounds, table_range
 from datamodel.items.shown_keys import position_of
 from proto import control_pb2
-from proto.wire.feed_messages import FENCED
+from proto.wire.feed_messages import EMPTIED, FENCED
 from runtime.cluster.catalog_items import readable_rows
 from runtime.cluster.table_rules import decode_rules
 from tests.support.modelled_cluster import table_row
@@ -156,6 +163,48 @@ def test_yes_gives_up_only_disks_that_are_named(lost, code, monkeypatch, capsys)
         not code,
         code,
     )
+
+
+def with_unknown(table_id, index=0, **fields):
+    """A lost catalog whose next table gets the id 300, and a partition that it does not know."""
+    unknown = held(7, *table_range(table_id, index), "ABC")
+    unknown.partition.table_id = table_id
+    unknown.MergeFrom(control_pb2.HeldReplica(**fields))
+    rows = [row(1, LOW, HIGH, "ABC"), SettingRow(NEXT_TABLE_ID, {"value": 300})]
+    return survey(rows, "ABC", A=[held(1, LOW, HIGH, "ABC"), unknown])
+
+
+@pytest.mark.parametrize(
+    ("found", "flags", "code"),
+    [
+        (with_unknown(300), [], 1),
+        (with_unknown(300, fault="checksum"), ["--discard-damaged"], 1),
+        (with_unknown(300), ["--discard-damaged"], 1),
+        (with_unknown(300), ["--discard-unknown"], 0),
+        (with_unknown(299), [], 0),
+        (with_unknown(300, index=1), [], 0),
+        (with_unknown(300, fence=EMPTIED), [], 0),
+    ],
+    ids=["newer", "damaged", "other consent", "consent", "deleted", "index", "emptied"],
+)
+def test_yes_alone_deletes_no_last_copy_of_an_unknown_table(
+    found, flags, code, monkeypatch, capsys
+):
+    monkeypatch.setattr("cli.recovery.survey.Disks.survey", AsyncMock(return_value=found))
+    carry_out = AsyncMock(return_value=plan_recovery(found))
+    monkeypatch.setattr("cli.recovery.main.carry_out", carry_out)
+    argv = ["recover", "--yes", "--lost=B", "--lost=C", *flags, "--", "--catalog", "127.0.0.1:1"]
+    assert (main(argv), carry_out.called) == (code, not code)
+    assert ("group 7 of table 300 would be deleted" in capsys.readouterr().err) == bool(code)
+
+
+def test_a_last_copy_that_turns_up_after_the_plan_stops_the_recovery(monkeypatch, capsys):
+    surveys = AsyncMock(side_effect=[with_unknown(299), with_unknown(300)])
+    monkeypatch.setattr("cli.recovery.survey.Disks.survey", surveys)
+    monkeypatch.setattr("cli.recovery.survey.Disks.order", order := AsyncMock())
+    assert main(["recover", "--yes", "--lost=B", "--lost=C", "--", "--catalog", "127.0.0.1:1"]) == 1
+    assert "does not know would be deleted" in capsys.readouterr().err
+    assert [each.args[1] for each in order.call_args_list] == ["GiveUp"]
 
 
 def test_a_damaged_copy_is_not_discarded_while_its_partition_has_a_majority():
