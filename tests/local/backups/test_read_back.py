@@ -234,7 +234,7 @@ async def test_an_idle_table_moves_on_without_writes(monkeypatch):
         assert await restored(db, at) == "a"
         await db.advance(0)
         written.clear()  # the store has heard of the restored table
-        await db.advance(60)
+        await rounds(db, 3, 20)  # one step of a minute would be a leap, which the store is told of
         assert [key.rpartition("/")[2] for key in written] == ["idle"]
 
 
