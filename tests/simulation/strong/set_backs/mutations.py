@@ -5,7 +5,6 @@ from admin.control.strong_tables import copies
 from admin.control.strong_tables import streams as reconciler
 from catalog.strong_tables import adoption, recordings, streams, versions
 from router.routing import locations
-from router.tables import own_settings
 from tests.simulation.patching import no, nothing, rewritten
 
 
@@ -38,11 +37,6 @@ MUTATIONS = {
     "a region's older destinations count": (adoption, "_adopt_destinations", nothing),
     "a region's older recovery period counts": (periods, "newer", _own_wins),
     "a region's older deletion protection counts": (versions, "newer", _own_wins),
-    "a change in a region that has gone back is taken for an old one": (
-        own_settings,
-        "next_version",
-        lambda own, _known, _now_ms: own + 1,
-    ),
     "a copy of the stretch cluster serves at once": [
         (each, "is_new_copy", no) for each in (copies, locations, reconciler)
     ],

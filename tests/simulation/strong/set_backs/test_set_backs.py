@@ -5,6 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from router.tables import own_settings
+from tests.simulation.options import Violation
 from tests.simulation.patching import mutated
 from tests.simulation.running import find_planted, passing
 from tests.simulation.strong.installation import A, B, three_regions
@@ -99,6 +101,28 @@ def test_a_stream_cannot_be_changed_before_the_region_has_adopted_it():
         assert (status, "has adopted" in str(body)) == (503, True)
         scene.let_adopt(B, takes_over=False)
         clients.check_all()
+
+
+def change_before_adoption():
+    """The region is a copy from before the conversion, so only its clock can order the changes."""
+    with staged(has_stream=False) as (scene, clients):
+        copy = scene.copy(A)
+        scene.make_strong()
+        for days in (7, 20, 0):
+            clients.set_recovery(A, days)
+            clients.set_protection(A, is_on=days > 0)
+        scene.start_from(A, copy)
+        clients.set_recovery(A, 35)
+        clients.set_protection(A, is_on=True)
+        scene.let_adopt(A)
+        clients.check_all()
+
+
+def test_a_change_before_the_adoption_is_the_newest():
+    change_before_adoption()
+    counted = own_settings, "next_version", lambda own, _known, _now_ms: own + 1
+    with mutated([counted]), pytest.raises(Violation, match="wish-lost"):
+        change_before_adoption()
 
 
 def test_a_stream_with_a_hole_ends_when_the_stretch_cluster_has_gone_back_unnoticed():
