@@ -8,6 +8,7 @@ implemented operations that do less than on AWS, and why.
 import argparse
 import json
 import sys
+import textwrap
 from pathlib import Path
 
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
@@ -96,6 +97,15 @@ def _members(operation: str) -> set[str]:
     return set(request.__struct_fields__)
 
 
+def _lists(operations: dict[str, set[str]]) -> list[str]:
+    """A paragraph for each title that has operations."""
+    return [
+        textwrap.fill(f"**{title}:** {', '.join(sorted(names))}.", 140) + "\n"
+        for title, names in operations.items()
+        if names
+    ]
+
+
 def render() -> str:
     """The document."""
     known = set(_model()["operations"])
@@ -107,11 +117,14 @@ def render() -> str:
         assert operation in implemented
         assert set(members) <= accepted, (operation, set(members) - accepted)
     lines = [_HEAD, f"{len(implemented)} of {len(known)} operations are implemented.", ""]
-    lines += ["| Operation | HTTP | gRPC |", "| --- | --- | --- |"]
-    for name in sorted(known, key=lambda name: (name not in implemented, name)):
-        http = "yes" if name in implemented else "-"
-        lines.append(f"| {name} | {http} | {'yes' if name in grpc else '-'} |")
-    lines += ["", "## Members that do less than on AWS", ""]
+    lines += _lists(
+        {
+            "Over HTTP and gRPC": implemented & grpc,
+            "Only over HTTP": implemented - grpc,
+            "Missing": known - implemented,
+        }
+    )
+    lines += ["## Members that do less than on AWS", ""]
     lines += [
         "Every other member of an implemented operation works; a difference from AWS is a bug.",
         "",
@@ -125,11 +138,9 @@ def render() -> str:
         f"{len(REQUEST_TYPES)} of {len(OPERATIONS)} operations, for DynamoDB's targets, over HTTP: "
     ]
     lines[-1] += "see [Auto scaling](scaling.md#auto-scaling)."
-    lines += ["", "| Operation | HTTP |", "| --- | --- |"]
-    for name in sorted(OPERATIONS, key=lambda name: (name not in REQUEST_TYPES, name)):
-        http = "yes" if name in REQUEST_TYPES else "refused, as by the service"
-        lines.append(f"| {name} | {http} |")
-    return "\n".join(lines) + "\n"
+    served = set(REQUEST_TYPES)
+    lines += ["", *_lists({"Served": served, "Refused, as on AWS": set(OPERATIONS) - served})]
+    return "\n".join(lines)
 
 
 def main() -> int:
