@@ -14,6 +14,7 @@ from typing import TypeAlias
 
 from cli.base.failures import CommandFailed
 from cli.base.refusals import with_json_failure
+from cli.connecting.admin_list import DifferentClusters
 from cli.connecting.connection import NotAdmitted
 from cli.operating.parser import Commands
 from cli.processes import MODULES, run_process
@@ -144,6 +145,7 @@ def _run(flags: argparse.Namespace) -> int:
         CannotStart,
         ClusterFileError,
         CommandFailed,
+        DifferentClusters,
         NotAdmitted,
         PermissionError,
         PortTaken,

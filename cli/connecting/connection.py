@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from cli.connecting.admin_list import AdminList
 from cli.up.cluster_file import ClusterFileError, ProcessEntry
 from runtime.process.key_files import BadKey
 from runtime.settings import access as access_settings
@@ -31,19 +32,25 @@ class AdminTarget:
     """The address of an admin process, and the credentials to present to it. As text it is the address.
 
     Attributes:
-        address: `host:port` of its gRPC server.
+        address: `host:port` of its gRPC server, or the admins of which one is chosen for each stub.
         credentials: Sign the calls, if there are any.
         key_source: Where they were found, or why there are none, for messages.
         certificates: The folder of `--cluster-tls`, if the admin wants mutual TLS.
     """
 
-    address: str
+    address: str | AdminList
     credentials: "Credentials | None" = None
     key_source: str = ""
     certificates: Path | None = None
 
     def __str__(self) -> str:
-        return self.address
+        return str(self.address)
+
+    def choose(self) -> str:
+        """Return the address to call now. Raises as `AdminList.choose`."""
+        if isinstance(self.address, str):
+            return self.address
+        return self.address.choose(partial(_open_channel, self))
 
 
 class NotAdmitted(Exception):
@@ -57,13 +64,14 @@ def admin_stub(admin: AdminTarget, options: tuple[tuple[str, Any], ...] = ()) ->
     Raises:
         NotAdmitted: A call in the block was refused for who makes it.
         ClusterFileError: The certificates cannot be used.
+        DifferentClusters: The admins of a list are not those of one cluster.
         grpc.RpcError: A call failed for another reason.
     """
     import grpc  # `quorate up` and `quorate down` start faster without these
 
     from proto.admin_pb2_grpc import AdminServiceStub
 
-    with _open_channel(admin, options) as channel:
+    with _open_channel(admin, admin.choose(), options) as channel:
         if admin.credentials is not None:
             channel = _SignedChannel(channel, admin.credentials)
         try:
@@ -104,15 +112,17 @@ class _SignedChannel:
         return call
 
 
-def _open_channel(admin: AdminTarget, options: tuple[tuple[str, Any], ...]) -> Any:
+def _open_channel(
+    admin: AdminTarget, address: str, options: tuple[tuple[str, Any], ...] = ()
+) -> Any:
     if admin.certificates is None:
         from runtime.process.channels import open_blocking_channel
 
-        return open_blocking_channel(admin.address, options)
+        return open_blocking_channel(address, options)
     from runtime.process.tls.cluster import open_operator_channel
 
     try:
-        return open_operator_channel(admin.certificates, admin.address, options)
+        return open_operator_channel(admin.certificates, address, options)
     except OSError as error:
         raise ClusterFileError(str(error)) from None
 

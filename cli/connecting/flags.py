@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.base.messages import announce
+from cli.connecting.admin_list import AdminList
 from cli.connecting.connection import AdminTarget, current_key, find_key, flag_value, key_variables
 from cli.up.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
-from runtime.settings.flags import typed_only
+from runtime.settings.flags import listen_address, typed_only
 from runtime.settings.tls import CLUSTER_TLS, folder
 
 DATA_DIR: Final = ".quorate"
@@ -30,6 +31,14 @@ class _Typed(argparse.Action):
     ) -> None:
         setattr(namespace, self.dest, values)
         setattr(namespace, f"typed_{self.dest}", True)
+
+
+def _admin_addresses(text: str) -> str:
+    """Check the value of `--admin`. In a list, a mistyped address would pass for a dead admin."""
+    listed = list(dict.fromkeys(text.replace(",", " ").split()))
+    if text.strip() and not listed:
+        raise argparse.ArgumentTypeError("expected HOST:PORT,...")
+    return ",".join(map(listen_address, listed) if len(listed) > 1 else listed)
 
 
 def add_data_dir(parser: argparse.ArgumentParser) -> None:
@@ -63,8 +72,9 @@ def add_asked(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--admin",
         action=_Typed,
-        metavar="HOST:PORT",
-        help="gRPC address of an admin process instead of --data-dir (default: the variable QUORATE_ADMIN)",
+        type=_admin_addresses,
+        metavar="HOST:PORT,...",
+        help="gRPC addresses of one cluster's admins, instead of --data-dir (default: QUORATE_ADMIN)",
     )
     add_credentials(parser)
     parser.add_argument(
@@ -142,10 +152,13 @@ def _announce(
 
 def _find_address(
     flags: argparse.Namespace, environment: Mapping[str, str]
-) -> tuple[str, ClusterFile | None]:
+) -> tuple[str | AdminList, ClusterFile | None]:
     typed = vars(flags)
     if flags.admin and ("typed_admin" in typed or "typed_data_dir" not in typed):
-        return flags.admin, None
+        if "," not in flags.admin:
+            return flags.admin, None
+        # One list for the whole command, so that all its calls go to one cluster.
+        return typed.setdefault("admin_list", AdminList(flags.admin.split(","))), None
     try:
         cluster = read_cluster_file(flags.data_dir)
     except NoCluster as error:
