@@ -6,6 +6,7 @@ The only place of this package that reads clocks, randomness and the environment
 import argparse
 import asyncio
 import gc
+import json
 import logging
 import os
 import secrets
@@ -25,7 +26,7 @@ from runtime import system
 from runtime.audit.setup import AuditOptions
 from runtime.cpu_pressure import CpuPressure
 from runtime.encryption.table_keys import KeyServiceOptions
-from runtime.inspection import slow_requests
+from runtime.inspection import endpoint_urls, slow_requests
 from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
@@ -200,6 +201,14 @@ async def _serve(flags: argparse.Namespace) -> None:
     for task in starting:
         task.cancel()
     addresses = await endpoints.start(inherited_socket(os.environ))
+
+    async def tell_urls(_question: bytes) -> bytes:
+        urls = await endpoint_urls.endpoint_urls(
+            addresses.http, platform.endpoint_tls, flags.catalog
+        )
+        return json.dumps(urls if is_ready() else []).encode()
+
+    inspector.add(endpoint_urls.TOPIC, tell_urls)
     log.info(
         "router serves",
         extra={

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from cli.benchmarking.sizing import ZONES
 from cli.connecting.connection import NotAdmitted
-from cli.connecting.flags import find_admin
+from cli.connecting.flags import find_admin, named_admin
 from cli.up.cluster_file import ClusterFileError, read_cluster_file
 from runtime.process.key_files import BadKey
 
@@ -49,7 +49,7 @@ def find_processes(flags: argparse.Namespace, environment: Mapping[str, str]) ->
     if flags.cpu_from:
         nodes = _storage_nodes(flags, environment) if flags.admin else []
         return list(dict.fromkeys([*flags.cpu_from, *nodes]))
-    if flags.endpoint_url:
+    if flags.endpoint_url or named_admin(flags):
         raise NotMeasured("--cpu-from names no processes of a Quorate cluster")
     try:
         processes = read_cluster_file(flags.data_dir).processes

@@ -152,8 +152,6 @@ def _plan_of(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> "Pla
         parser.error("each of the --processes needs one of the --connections")
     if flags.rate * flags.duration < 1:
         parser.error("at this --rate, no request is due within the --duration")
-    if flags.admin and not flags.endpoint_url and "typed_data_dir" not in flags:
-        parser.error("--admin or QUORATE_ADMIN names no endpoint: give --to URL, or --data-dir")
     return Plan(
         workload=flags.workload,
         rate=flags.rate,

@@ -2,6 +2,7 @@
 
 flags.py             the flags for endpoints, pace and previews
 choosing.py          opens the endpoints that those flags name
+discovery.py         finds the endpoint through an admin
 endpoints.py         signed calls with retries
 passing_errors.py    which errors pass, and what ends them (pure)
 transport.py         HTTP

@@ -15,6 +15,7 @@ from typing import TextIO
 from cli.base.failures import CommandFailed
 from cli.base.messages import announce, tell
 from cli.base.progress import wait_reporter
+from cli.client.discovery import Found, discover
 from cli.client.endpoints import AWS, REAL_TIME, REGION_NAME, Endpoint
 from cli.connecting.aws_hosts import aws_region_of
 from cli.connecting.connection import flag_value, root_key_files
@@ -27,7 +28,8 @@ from cli.connecting.credentials import (
     region_of,
     variables_of,
 )
-from cli.up.cluster_file import ClusterFile, NoCluster, read_cluster_file
+from cli.connecting.flags import named_admin
+from cli.up.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
 from runtime.aws_domains import aws_url
 from runtime.objects.s3_service import DEFAULT_REGION
 from runtime.objects.store import StoreRefused
@@ -41,15 +43,22 @@ def connect(
     err: TextIO,
     silence_s_max: float | None = None,
 ) -> tuple[Endpoint, str]:
-    """Return the endpoint that the flags of `flags.add_endpoint` name, and the account of a local cluster.
+    """Return the endpoint that the flags of `flags.add_endpoint` name, and the account of its cluster.
 
-    Without a URL it is the cluster on `--data-dir`, which also tells its region and its root key.
+    Without a URL it is the cluster of `--admin` or `--data-dir`, whose root key may then sign.
     """
-    url, region, admin = flags.endpoint_url, flags.region, None
-    if is_local := url is None or (flags.side and not url):
-        cluster = _local_cluster(flags, environment)
-        admin = cluster.first("admin")
-        url, region = cluster.endpoint(), region or flag_value(admin, REGION.flag)
+    url, region, account_id = flags.endpoint_url, flags.region, None
+    root_files, bundle = None, ""
+    if url is None or (flags.side and not url):
+        found = find_cluster(flags, environment, "--endpoint-url URL")
+        admin = None if isinstance(found, Found) else found.first("admin")
+        root_files = root_key_files(environment, admin)
+        if isinstance(found, Found):
+            url, own_region, account_id, bundle = found
+        else:
+            url, own_region = found.endpoint(), flag_value(admin, REGION.flag) or ""
+            account_id = flag_value(admin, ACCOUNT_ID.flag)
+        region = region or own_region
     endpoint = endpoint_of(
         flags.side,
         url,
@@ -60,9 +69,10 @@ def connect(
         err,
         silence_s_max,
         file=flags.credentials,
-        root_files=root_key_files(environment, admin) if is_local else None,
+        root_files=root_files,
+        ca_bundle=bundle,
     )
-    return endpoint, flag_value(admin, ACCOUNT_ID.flag) or ACCOUNT_ID.default
+    return endpoint, account_id or ACCOUNT_ID.default
 
 
 def open_endpoint(
@@ -107,24 +117,35 @@ def announce_writes(endpoint: Endpoint, flags: argparse.Namespace, err: TextIO) 
     announce(flags, f"{endpoint.url} ({endpoint.region})", signer, endpoint.variables, err)
 
 
-def _local_cluster(flags: argparse.Namespace, environment: Mapping[str, str]) -> ClusterFile:
-    """Return the cluster on `--data-dir`, unless the user's other commands go to another cluster's admin."""
-    named = vars(flags).get("admin") or environment.get("QUORATE_ADMIN")
-    if "typed_data_dir" in flags and "typed_admin" not in flags:
-        named = None
-    advice = "--admin or QUORATE_ADMIN names no endpoint: give --endpoint-url URL too"
+def find_cluster(
+    flags: argparse.Namespace, environment: Mapping[str, str], otherwise: str
+) -> ClusterFile | Found:
+    """Return the cluster on `--data-dir`, or the endpoint that an admin tells. `otherwise` is as for `discover`."""
+    admin = named_admin(flags)
     try:
         cluster = read_cluster_file(flags.data_dir)
-    except NoCluster:
-        missing = (
-            f"no cluster runs on {flags.data_dir}: start one with `quorate up`, or name any other"
-        )
-        raise CommandFailed(advice if named else f"{missing} with --endpoint-url URL") from None
-    if named and named.replace("localhost:", "127.0.0.1:") not in (
-        each.grpc for each in cluster.processes
-    ):
-        raise CommandFailed(advice)
-    return cluster
+    except ClusterFileError as error:
+        if admin is None and isinstance(error, NoCluster):
+            raise CommandFailed(
+                f"no cluster runs on {flags.data_dir}: start one with `quorate up`, or name any other with"
+                f" --admin or {otherwise}"
+            ) from None
+        if admin is None or not (isinstance(error, NoCluster) or "typed_admin" in flags):
+            raise
+    else:
+        own = {each.grpc for each in cluster.processes}
+        if admin is None or own >= {
+            at.replace("localhost:", "127.0.0.1:") for at in admin.listed()
+        }:
+            return cluster
+        if "typed_admin" not in flags:
+            # A variable that was left in a shell must not lead a trial's changes to production.
+            raise CommandFailed(
+                f"a cluster runs on {flags.data_dir}, but QUORATE_ADMIN names another: choose one with"
+                f" --data-dir {flags.data_dir} or --admin {admin}"
+            )
+    bundle = Profiles(variables_of(environment)).ca_bundle(vars(flags).get("profile"))
+    return discover(admin, bundle, otherwise)
 
 
 def endpoint_of(
@@ -139,6 +160,7 @@ def endpoint_of(
     *,
     file: Path | None = None,
     root_files: Sequence[str] | None = None,
+    ca_bundle: str = "",
 ) -> Endpoint:
     """Return the endpoint at a URL or at `aws`, for the side `from` or `to`, or for the empty one.
 
@@ -147,7 +169,8 @@ def endpoint_of(
     gives the key also gives the CAs, and any other server's region. If a flag names it for a URL, it wins over the
     variables.
 
-    Long waits are told on `err`. `file` and `root_files` are those of `Profiles.search`.
+    Long waits are told on `err`. `file` and `root_files` are those of `Profiles.search`. A `ca_bundle` is known to
+    verify the URL, and replaces any other.
     """
     given, say = variables_of(environment), partial(tell, err or sys.stderr)
     profiles = Profiles(given)
@@ -155,7 +178,7 @@ def endpoint_of(
     has_profile = bool(is_aws or profile or profiles.signs_by_usual_profile(side, file, root_files))
     if profile and not is_aws:
         profiles = profiles.preferring(profile)
-    bundle = profiles.ca_bundle(profile) if has_profile else ca_bundle_of(given)
+    bundle = ca_bundle or (profiles.ca_bundle(profile) if has_profile else ca_bundle_of(given))
     on_wait = wait_reporter(REAL_TIME.monotonic_s, say)
     create = partial(
         Endpoint, stop=stop, ca_bundle=bundle, silence_s_max=silence_s_max, on_wait=on_wait

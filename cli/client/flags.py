@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cli.base.consent import add_consent
-from cli.connecting.flags import add_credentials, add_data_dir
+from cli.connecting.flags import add_cluster, add_credentials
 from runtime.settings.flags import selecting, typed_only, whole_number
 
 PARALLEL: Final = 8
@@ -29,7 +29,7 @@ def add_endpoint(
 ) -> None:
     """Add the flags that `choosing.connect` reads.
 
-    A command that also calls an admin has `--data-dir` and `--credentials` from `add_asked`. Any other is `alone`,
+    A command that also calls an admin has the flags for cluster and key from `add_asked`. Any other is `alone`,
     and gets them here. With `has_to`, the flags also have the names and the variables of the side `to`.
     """
     parser.set_defaults(side="to" if has_to else "")
@@ -38,7 +38,7 @@ def add_endpoint(
             "--to",
             "--endpoint-url",
             "URL",
-            "the endpoint of DynamoDB's API, or aws (default: that of the cluster on --data-dir)",
+            "the endpoint of DynamoDB's API, or aws (default: that of --admin or --data-dir)",
         ),
         (
             "--to-region",
@@ -56,7 +56,7 @@ def add_endpoint(
         names = (to, flag) if has_to else (flag,)
         parser.add_argument(*names, dest=flag[2:].replace("-", "_"), metavar=metavar, help=text)
     if alone:
-        add_data_dir(parser)
+        add_cluster(parser)
         credentials = add_credentials(parser)
         if has_to:
             typed_only(credentials)

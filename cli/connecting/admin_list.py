@@ -30,13 +30,13 @@ class AdminList:
     """The admins that a command may call. As text it is the one that was chosen last, or else all."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
-        self._addresses = addresses
+        self.addresses = addresses
         self._chosen = ""
         self._greeting = _Greeting(_NOT_READY, "")
         self._is_answering = False
 
     def __str__(self) -> str:
-        return self._chosen if self._is_answering else ",".join(self._addresses)
+        return self._chosen if self._is_answering else ",".join(self.addresses)
 
     def choose(self, open_channel: Callable[[str], Any]) -> str:
         """Return the address to call now: the same as before while it is ready, else the first that is.
@@ -50,11 +50,11 @@ class AdminList:
             if greetings.get(self._chosen) == self._greeting:
                 return self._chosen
         self._is_answering = False
-        greetings, failures = _greet(self._addresses, open_channel, TIMEOUT_S)
+        greetings, failures = _greet(self.addresses, open_channel, TIMEOUT_S)
         self._check_cluster(greetings)
         usable = [each for each in greetings if self._may_go_on(each, greetings[each])]
         if not usable:
-            raise failures[self._chosen or self._addresses[0]]
+            raise failures[self._chosen or self.addresses[0]]
         self._chosen = min(usable, key=lambda address: greetings[address].rank)
         rank, cluster_id = greetings[self._chosen]
         self._greeting = _Greeting(rank, cluster_id or self._greeting.cluster_id)

@@ -2,7 +2,7 @@
 
 import argparse
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -46,6 +46,10 @@ class AdminTarget:
     def __str__(self) -> str:
         return str(self.address)
 
+    def listed(self) -> Sequence[str]:
+        """Return all addresses that may be called."""
+        return [self.address] if isinstance(self.address, str) else self.address.addresses
+
     def choose(self) -> str:
         """Return the address to call now. Raises as `AdminList.choose`."""
         if isinstance(self.address, str):
@@ -58,8 +62,10 @@ class NotAdmitted(Exception):
 
 
 @contextmanager
-def admin_stub(admin: AdminTarget, options: tuple[tuple[str, Any], ...] = ()) -> Iterator[Any]:
-    """Yield a stub of the admin service. `options` are gRPC's channel options.
+def admin_stub(
+    admin: AdminTarget, options: tuple[tuple[str, Any], ...] = (), stub: Any = None
+) -> Iterator[Any]:
+    """Yield a stub of the admin service, or of the class `stub`. `options` are gRPC's channel options.
 
     Raises:
         NotAdmitted: A call in the block was refused for who makes it.
@@ -75,7 +81,7 @@ def admin_stub(admin: AdminTarget, options: tuple[tuple[str, Any], ...] = ()) ->
         if admin.credentials is not None:
             channel = _SignedChannel(channel, admin.credentials)
         try:
-            yield AdminServiceStub(channel)  # type: ignore[no-untyped-call]
+            yield (stub or AdminServiceStub)(channel)
         except grpc.RpcError as error:
             if error.code() in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED):
                 hint = f"signed with the key from {admin.key_source}"

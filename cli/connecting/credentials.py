@@ -6,9 +6,13 @@ It is the first of these:
 2. for a side of a copy, its own variables, `QUORATE_FROM_...` or `QUORATE_TO_...`;
 3. the file of `--credentials`;
 4. AWS's variables;
-5. the root key, if the command calls an admin or a local cluster;
-6. `AWS_PROFILE`, `AWS_DEFAULT_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
-7. for an endpoint that is not AWS's, the key `test`: emulators want a signature, and take any.
+5. the profile of `AWS_PROFILE` or `AWS_DEFAULT_PROFILE`, or the default one of a file that a variable names;
+6. the root key, if the command calls an admin, or the endpoint of `--admin` or `--data-dir`;
+7. the default profile, and for AWS itself the rest of the SDK's chain;
+8. for an endpoint that is not AWS's, the key `test`: emulators want a signature, and take any.
+
+What the user has chosen never gives way to the root key: if it cannot be used while that is at hand, the command
+fails. Without a root key it goes on, because the cluster may be open.
 
 Variables and plain keys are read here, since botocore is slow to import; all else is its job (`sdk_chain.py`). For
 another address than AWS's, a profile that no flag names may be meant for AWS. It starts the SDK's chain only if it
@@ -49,6 +53,8 @@ RENEWAL_S: Final = 5.0
 """The least time between two searches for a new key. All threads fail at once, and a search may run a program."""
 _OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
 """The settings of a profile that win over its plain key in the SDK's chain."""
+_OF_A_KEY: Final = (*_OF_THE_SDK, "aws_access_key_id", "credential_process")
+"""The settings with which a profile says who signs."""
 _OF_AWS: Final = ("sso_session", "sso_start_url", "credential_source")
 """The settings of a profile that need a sign-on or a metadata address."""
 HOST_SETTINGS: Final = (
@@ -221,10 +227,16 @@ class Profiles:
         """
         if profile:
             return self._of_profile(profile, region, is_aws=is_aws)
-        if (found := self._before_profiles(side, file, root_files)) is not None:
-            return found
-        if not is_aws:
-            return self._of_usual_profile(side, region)
+        try:
+            if (found := self._before_profiles(side, file, root_files)) is not None:
+                return found
+            if not is_aws:
+                return self._of_usual_profile(side, region)
+        except NoKey as error:
+            if root_files is None or self._of_root(root_files) is None:
+                raise
+            chooser = self._profile_chooser() or "AWS's variables"
+            raise StoreRefused(f"{error}. Mend that, or unset {chooser} to sign as root") from None
         try:
             return self._of_profile(None, region, is_aws=True)
         except StoreRefused as error:
@@ -256,15 +268,28 @@ class Profiles:
             return found
         if file is not None:
             return _of_file(file)
-        root = None if root_files is None else self._of_root(root_files)
         try:
-            found = self._of_variables("AWS_") or root
+            found = self._of_variables("AWS_")
         except StoreRefused as error:
             if root_files is None:
                 raise
-            if (found := root) is None:  # the cluster may be open
-                raise NoKey(f"no key was found: {error}") from None
-        return found
+            raise NoKey(f"no key was found: {error}") from None
+        if found or root_files is None or self._profile_chooser():
+            return found
+        return self._of_root(root_files)
+
+    def _profile_chooser(self) -> str:
+        """Return the variable with which the user has chosen a profile; empty if there is none.
+
+        The default profile in the usual files is no choice: it is there for AWS, whatever the user works on.
+        """
+        given = self._given
+        if profile_variable(given) in given:
+            return profile_variable(given)
+        if given.get("AWS_SHARED_CREDENTIALS_FILE", os.devnull) != os.devnull:
+            return "AWS_SHARED_CREDENTIALS_FILE"
+        settings = _section(given.get("AWS_CONFIG_FILE", os.devnull), "default", "profile default")
+        return "AWS_CONFIG_FILE" if settings.keys() & _OF_A_KEY else ""
 
     def _of_variables(self, prefix: str) -> Credentials | None:
         key = key_of_variables(self._given, prefix)
@@ -290,7 +315,7 @@ class Profiles:
             reason = str(error)
         if not is_led_away and any(each in self._settings(name) for each in _OF_THE_SDK):
             reason = f"it may be meant for AWS, so it is used only with {flag_of(side, 'profile')}"
-        elif profile_variable(self._given) not in self._given and not is_led_away:
+        elif not (self._profile_chooser() or is_led_away):
             raise NoKey("no key was found")
         reason = reason.removeprefix(f"the profile {name}: ")
         raise NoKey(f"no key was found in the profile {name}: {reason}")

@@ -68,6 +68,18 @@ def add_credentials(parser: argparse.ArgumentParser) -> argparse.Action:
 
 def add_asked(parser: argparse.ArgumentParser) -> None:
     """Add `--data-dir`, `--admin` and the key and certificate flags to a command that calls an admin process."""
+    _add_place(parser)
+    add_credentials(parser)
+    _add_certificate(parser)
+
+
+def add_cluster(parser: argparse.ArgumentParser) -> None:
+    """Add the same without the key's flags, to a command that asks an admin only for the endpoint."""
+    _add_place(parser)
+    _add_certificate(parser)
+
+
+def _add_place(parser: argparse.ArgumentParser) -> None:
     add_data_dir(parser)
     parser.add_argument(
         "--admin",
@@ -76,7 +88,9 @@ def add_asked(parser: argparse.ArgumentParser) -> None:
         metavar="HOST:PORT,...",
         help="gRPC addresses of one cluster's admins, instead of --data-dir (default: QUORATE_ADMIN)",
     )
-    add_credentials(parser)
+
+
+def _add_certificate(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         CLUSTER_TLS.flag,
         type=folder,
@@ -150,15 +164,23 @@ def _announce(
     announce(argparse.Namespace(), place, signer, names, sys.stderr)
 
 
+def named_admin(flags: argparse.Namespace) -> AdminTarget | None:
+    """Return the admin of `--admin` or its variable, without a key; None if `--data-dir` counts instead."""
+    typed = vars(flags)
+    if not flags.admin or ("typed_data_dir" in typed and "typed_admin" not in typed):
+        return None
+    address = flags.admin
+    if "," in address:
+        # One list for the whole command, so that all its calls go to one cluster.
+        address = typed.setdefault("admin_list", AdminList(address.split(",")))
+    return AdminTarget(address, certificates=flags.cluster_tls)
+
+
 def _find_address(
     flags: argparse.Namespace, environment: Mapping[str, str]
 ) -> tuple[str | AdminList, ClusterFile | None]:
-    typed = vars(flags)
-    if flags.admin and ("typed_admin" in typed or "typed_data_dir" not in typed):
-        if "," not in flags.admin:
-            return flags.admin, None
-        # One list for the whole command, so that all its calls go to one cluster.
-        return typed.setdefault("admin_list", AdminList(flags.admin.split(","))), None
+    if (named := named_admin(flags)) is not None:
+        return named.address, None
     try:
         cluster = read_cluster_file(flags.data_dir)
     except NoCluster as error:

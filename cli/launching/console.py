@@ -1,12 +1,13 @@
 """`quorate console`: opens the console in a browser."""
 
 import argparse
+import os
 import sys
 from typing import Any
 from urllib.parse import urlsplit
 
-from cli.connecting.flags import add_data_dir
-from cli.up.cluster_file import NoCluster, read_cluster_file
+from cli.connecting.flags import add_cluster
+from cli.up.cluster_file import ClusterFile
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:8000"
 
@@ -30,27 +31,28 @@ def add_console(commands: Any) -> None:
         description="Print the address of the console, and open it in a browser if there is one.",
     )
     parser.set_defaults(run=_console)
-    add_data_dir(parser)
+    add_cluster(parser)
     parser.add_argument(
         "endpoint",
         metavar="URL",
         nargs="?",
         type=_endpoint,
-        help="a router or `quorate local`, instead of the cluster of --data-dir",
+        help="a router or `quorate local`, instead of the cluster of --admin or --data-dir",
     )
     parser.add_argument("--no-browser", action="store_true", help="only print the address")
 
 
 def _console(flags: argparse.Namespace) -> int:
-    import webbrowser  # the other commands start faster without
+    import webbrowser  # the other commands start faster without these
 
-    try:
-        url = f"{flags.endpoint or read_cluster_file(flags.data_dir).endpoint()}/console/"
-    except NoCluster:
-        raise NoCluster(
-            f"no cluster runs on {flags.data_dir}: start one with `quorate up`, or name `quorate local` or a "
-            f"router, as in `quorate console {DEFAULT_ENDPOINT}`"
-        ) from None
+    from cli.client.choosing import find_cluster
+
+    if not (endpoint := flags.endpoint):
+        found = find_cluster(
+            flags, os.environ, f"a URL, as in `quorate console {DEFAULT_ENDPOINT}`"
+        )
+        endpoint = found.endpoint() if isinstance(found, ClusterFile) else found.url
+    url = f"{endpoint}/console/"
     print(url, flush=True)
     if not flags.no_browser and not webbrowser.open(url):
         print("quorate: found no browser; open the address yourself", file=sys.stderr)

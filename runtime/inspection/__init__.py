@@ -6,6 +6,7 @@
     checkup/      what a process measures for `quorate doctor`
     bundle/       a process's part of a support bundle
     slow_requests.py  the topic of routers: the entries of their logs of slow requests
+    endpoint_urls.py  another of theirs: where clients reach them
 
 Questions travel on links (`proto.wire.inspection_messages`), and storage nodes relay them to routers and admins
 (`storagenode.serving.inspections`). Nothing here judges an answer. Read `asking.py` first.

@@ -8,5 +8,4 @@ findings.py  what needs attention
 heat.py      samples busy tables and makes their heat maps; `tables/heat_frames.py` has the arithmetic
 job_log.py   running jobs, and those that have ended
 trail.py     the newest events of the audit trail
-address.py   where routers reach this admin
 """

@@ -30,6 +30,7 @@ async def _hello(_request: None, call: ServiceCall) -> dict[str, Any]:
     skipped_s = round(services.wall_clock() - call.context.signed_request(b"").received_at)
     nodes = services.catalog.view.current_nodes()
     return {
+        "cluster_id": services.client.cluster_id,
         "region": services.region,
         "mode": services.access.mode.value,
         "skipped_s": skipped_s,

@@ -310,7 +310,7 @@ def test_the_local_cluster_is_not_taken_for_another(
     assert capsys.readouterr().err.count("is empty: give one") == 2
     monkeypatch.setenv("QUORATE_ADMIN", db.endpoint.removeprefix("http://"))
     assert (main(command), names(client)) == (1, [])
-    assert "give --endpoint-url URL too" in capsys.readouterr().err
+    assert "but QUORATE_ADMIN names another" in capsys.readouterr().err
     write(
         tmp_path / ".aws/credentials",
         "[work]\naws_access_key_id=KEYOFWORK\naws_secret_access_key=s\n",

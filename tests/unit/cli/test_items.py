@@ -102,12 +102,10 @@ def test_values_can_come_from_a_file(tmp_path):
     assert build_parser().parse_args(words).values == {":a": {"S": "b"}}
 
 
-def test_the_local_cluster_is_not_taken_while_a_variable_names_another(tmp_path, monkeypatch):
+def test_without_a_cluster_both_ways_to_name_one_are_told(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     flags = build_parser().parse_args(["items", "count", "t"])
-    with pytest.raises(CommandFailed, match="QUORATE_ADMIN names no endpoint"):
-        open_endpoint(flags, {"QUORATE_ADMIN": "localhost:1"}, io.StringIO())
-    with pytest.raises(CommandFailed, match="name any other with --endpoint-url URL"):
+    with pytest.raises(CommandFailed, match="name any other with --admin or --endpoint-url URL"):
         open_endpoint(flags, {}, io.StringIO())
 
 

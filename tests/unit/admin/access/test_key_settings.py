@@ -150,7 +150,8 @@ def test_where_commands_find_their_key(tmp_path):
     assert found() is None
     assert found(path, **aws) == stored
     assert found(**aws, **root) == "aws"
-    assert found(**aws | {"AWS_SESSION_TOKEN": "é"}, **root) == "root"
+    with pytest.raises(BadKey, match="unset AWS's variables to sign as root"):
+        found(**aws | {"AWS_SESSION_TOKEN": "é"}, **root)
     assert found(QUORATE_ROOT_KEY_FILE=str(path)) == stored
     assert found(AWS_SHARED_CREDENTIALS_FILE=str(path)) == stored
     assert found(AWS_SHARED_CREDENTIALS_FILE=str(path), AWS_PROFILE="other") is None

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 from msgspec import json
 
 from admin.control.console import survey
-from admin.control.console.address import own_address
 from admin.control.console.overview import overview_of
 from admin.control.console.survey import Surveyor, survey_of
 from admin.control.node_reports import KnownReplicas
 from catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
 from proto.admin_pb2 import ReplicaVerdict
+from runtime.process.own_address import own_address
 from tests.support.catalog_views import view_with
 from tests.unit.admin.fakes import NODES, catalog_replicas
 from tests.unit.admin.test_cluster_status import PARTITIONS, REPORTS, ROWS, TABLE, report, status

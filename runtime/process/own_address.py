@@ -1,4 +1,4 @@
-"""Where routers reach this admin."""
+"""Where other machines reach a server of this process."""
 
 import asyncio
 from collections.abc import Iterable
