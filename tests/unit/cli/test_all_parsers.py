@@ -138,12 +138,20 @@ def test_the_page_of_commands_shows_what_the_help_does():
     assert not re.search(r"%[(%]", page)
     assert "| `--to, --endpoint-url URL` |" in page
     for command, has_none in (("rewind", True), ("restore", False)):
-        row = (
-            page.partition(f"## quorate {command}\n")[2]
-            .partition("| `--dry-run` |")[2]
-            .splitlines()[0]
-        )
-        assert row.endswith("(no variable) |") == has_none
+        section = page.partition(f"## quorate {command}\n")[2].partition("\n## ")[0]
+        assert f"| `--dry-run`{'†' * has_none} |" in section
+
+
+def test_the_section_of_each_command_names_all_its_flags(flags):
+    """A flag that several commands share has only one row, and the others must still name it."""
+    sections = dict(re.findall(r"^##+ (.*)\n((?:(?!#).*\n)*)", commands_reference.render(), re.M))
+    shared = sections["Choosing a cluster"]
+    for command, action in flags:
+        if command == "quorate" or action.dest == "help" or action.help == argparse.SUPPRESS:
+            continue
+        section = sections[command].replace("(#choosing-a-cluster).", shared)
+        if "[Settings](settings.md) lists its flags" not in section:
+            assert re.search(rf"`{action.option_strings[0]}[` ,]", section), (command, action.dest)
 
 
 def test_an_empty_selection_is_not_taken_for_everything(monkeypatch, capsys):
