@@ -49,19 +49,19 @@ RACES = """async (url) => {
 
 # A table that throttles, leaves items unprocessed and at last fails.
 IMPORTS = """async (url) => {
-    const { addNew, replaceAll } = await import(url);
+    const { addNew, mergeAll, replaceAll } = await import(url);
     const keys = [{ AttributeName: "pk" }];
     const table = { TableName: "t", KeySchema: keys, AttributeDefinitions: keys };
     const items = Array.from({ length: 60 }, (_, n) => ({ pk: { N: `${n}` } }));
     const wrong = [];
-    for (const write of [addNew, replaceAll]) {
+    for (const write of [addNew, mergeAll, replaceAll]) {
         for (const last of ["", "InternalServerError", "ThrottlingException"]) {
             const written = [];
             let [calls, told] = [0, 0];
             const send = async ({ request }) => {
                 if (last && written.length > 30) throw { code: last };
                 if (++calls % 3 === 0) throw { code: "ProvisionedThroughputExceededException" };
-                const puts = request.RequestItems?.t ?? [{ PutRequest: request }];
+                const puts = request.RequestItems?.t ?? [{ PutRequest: { Item: request.Item ?? request.Key } }];
                 written.push(...puts.slice(0, 7).map((put) => put.PutRequest.Item.pk.N));
                 return { UnprocessedItems: puts.length > 7 ? { t: puts.slice(7) } : {} };
             };

@@ -28,8 +28,9 @@ from tests.unit.datamodel.files.saved_csv import HEADERS, ONE_READING
 
 READ = """async ([table, files]) => {
     const { readItems } = await import("./pages/items/logic/files.js");
+    const choices = new Map([["price", { type: "N" }]]);
     return JSON.stringify(files.map(([bytes, options]) => {
-        const found = readItems(Uint8Array.from(bytes), table, { ...options, types: new Map([["price", "N"]]) });
+        const found = readItems(Uint8Array.from(bytes), table, { ...options, choices });
         return found.problem ?? found.items;
     }));
 }"""
@@ -167,8 +168,9 @@ def test_a_wrong_file_writes_nothing_and_a_right_one_keeps_what_is_there(console
     page = console.open("items/filled")
     dialog = dialog_of(page, "Import")
     upload(dialog, "Choose a file", "pk;sk;name;price\r\na;1;Zoë;1,5\r\nb;1;x;n/a".encode("utf-16"))
-    field(dialog, "price").select_option("N")
+    field(dialog, "Type of price").select_option("N")
     field(dialog, "Decimal mark").select_option(",")
+    field(dialog, "If a key exists").select_option("keep")
     expect(dialog.get_by_role("alert")).to_contain_text('Line 3: "price": "n/a" is not a number')
     expect(dialog.get_by_role("button", name="Import")).to_be_disabled()
     assert stored(dynamodb, "filled") == [key("b")]

@@ -113,13 +113,16 @@ def test_text_that_is_too_long_for_a_cell_is_refused_once_it_is_cut_off(
     expect(dialog.get_by_role("alert")).to_contain_text("a spreadsheet may have cut it off")
 
 
-def test_rounded_numbers_are_refused_as_numbers_and_as_keys(console):
+def test_rounded_numbers_are_refused_as_numbers_and_in_every_text_column(console):
     page = console.open(key=None)
-    forms = ["pk;n (N)\na;{}", "pk;n\n{};1", 'pk;n\n"{}";1', "pk (S);n\n{};1"]
+    forms = ["pk (S);n (N)\na;{}", "pk;n\n{};1", 'pk;n\n"{}";1', "pk (S);n\n{};1"]
+    forms += ["pk;n\na;{}", "pk;n\na; {} ", "pk (S);n (S)\na;{}"]
     for problem in page.evaluate(READ, [form.format(text) for text in ROUNDED for form in forms]):
         assert "a spreadsheet has rounded" in problem
     whole = [form.format(text) for text in NOT_ROUNDED for form in forms]
-    whole += [form.format(text) for text in ROUNDED for form in ("pk (S);n\n'{};1", "pk;n\na;{}")]
+    whole += [
+        form.format(text) for text in ROUNDED for form in ("pk (S);n\n'{};1", "pk (S);n (S)\na;'{}")
+    ]
     assert [len(items) for items in page.evaluate(READ, whole)] == [1] * len(whole)
 
 
@@ -138,7 +141,7 @@ def test_the_console_guards_what_the_commands_do_and_asks_for_a_type_to_drop_the
     saved = opened_and_saved(printed.encode(), tmp_path).decode()
     problem, items = page.evaluate(READ, [saved, "pk (S),n (N)\n" + saved.partition("\n")[2]])
     assert (
-        """the apostrophe of "'007" may be there for a spreadsheet. Name the column "pk (S)\""""
+        """the apostrophe of "'007" may be there for a spreadsheet. Write the heading as "pk (S)\""""
         in problem
     )
     assert items == [{"pk": {"S": text}, "n": {"N": number}} for text, number in pairs]

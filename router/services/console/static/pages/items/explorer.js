@@ -90,7 +90,7 @@ function Results({ table, call, asked, keptAs, seen }) {
     ${chosen.length > 0 && html`<button type="button"
       onClick=${() => setDialog({ doomed: chosen })}>Delete ${plural(chosen.length, "item")}</button>`}
     <${Opener} label="Export" disabled=${!asked.value}>${(close) => html`<${ExportDialog} table=${table}
-      call=${asked.value} chosen=${chosen} onDone=${setNews} onClose=${close} />`}<//>
+      call=${asked.value} chosen=${chosen} chosenFrom=${call} onDone=${setNews} onClose=${close} />`}<//>
     <${Opener} label="Import">${(close) => html`<${ImportDialog} ...${common} onClose=${close} />`}<//>
     <button type="button" onClick=${() => setDialog({ model: {} })}>Add item</button>`;
   return html`<${Card} title="Items" actions=${actions}>

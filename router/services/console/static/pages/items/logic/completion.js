@@ -40,6 +40,13 @@ export function tableOf(text) {
   return named ? nameOf(named.word) : "";
 }
 
+/** Return {hasAll, index} for a SELECT: whether it asks for `*`, and the name of the index that it reads, or "". */
+export function selectionOf(text) {
+  const words = tokensOf(text).filter((token) => !isComment(token)).map(({ word }) => word);
+  const from = words.findIndex((word) => /^from$/i.test(word));
+  return { hasAll: words[from - 1] === "*", index: words[from + 2] === "." ? nameOf(words[from + 3] ?? "") : "" };
+}
+
 /**
  * Return {start, end, typed, options}: each option's `text` can replace the statement from `start` to `end`.
  *

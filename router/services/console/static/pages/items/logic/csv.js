@@ -2,7 +2,8 @@
 //
 // A heading such as `price (N)` gives the column's type. In such a column, an apostrophe in front of a cell is no part of
 // the value: it keeps a spreadsheet from changing the cell (spreadsheets.js). Under `note (S as JSON)`, each cell is a
-// JSON string. Other columns are read as they are.
+// JSON string. Other columns are read as they are. `Force (N)` may also name a unit, so headings give types without
+// asking only if the partition key's does, as in an export.
 
 import { fromPlain, parseJson, toPlain, writeJson } from "./json.js";
 import { numberReader } from "./numbers.js";
@@ -97,13 +98,19 @@ function* rowsOf(text, separator, line) {
   }
 }
 
-function columnOf(heading, keyTypes, chosenTypes) {
-  const typed = TYPED_HEADING.exec(heading.trim());
-  const name = typed ? unguarded(typed[1]) : heading.trim();
-  const isKey = keyTypes.has(name);
-  if (!typed) return { name, isKey, type: keyTypes.get(name) ?? chosenTypes.get(name) ?? "S", isFixed: isKey };
-  const type = typed[2].replace(AS_JSON, "");
-  return { name, isKey, type, isTyped: true, isJson: type !== typed[2], isFixed: true };
+/** Return {name, type, isJson} for a heading that looks as an export writes it, else undefined. */
+function typedHeading(heading) {
+  const [, name, suffix] = TYPED_HEADING.exec(heading.trim()) ?? [];
+  return name && { name: unguarded(name), type: suffix.replace(AS_JSON, ""), isJson: suffix.endsWith(AS_JSON) };
+}
+
+function columnOf(heading, hasTypes, keyTypes, choice = {}) {
+  const typed = hasTypes ? typedHeading(heading) : undefined;
+  const name = choice.name?.trim() ?? typed?.name ?? heading;
+  const isFixed = !typed && keyTypes.has(name);
+  const type = isFixed ? keyTypes.get(name) : (choice.type ?? typed?.type ?? "S");
+  const isHeadingsType = type === typed?.type;
+  return { heading, name, type, isFixed, isTyped: Boolean(typed), isHeadingsType, isJson: isHeadingsType && typed.isJson };
 }
 
 /** The separator is the one with which the first row names the partition key. */
@@ -116,7 +123,7 @@ function separatorOf(text, keyName, line) {
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
     }
-    const hasKey = cells.some((cell) => columnOf(cell, new Map(), new Map()).name === keyName);
+    const hasKey = cells.some((cell) => [cell.trim(), typedHeading(cell)?.name].includes(keyName));
     const score = cells.length + (hasKey ? text.length : 0);
     if (!best || score > best.score) best = { separator, score };
   }
@@ -138,20 +145,23 @@ function* cellsOf(rows, columns) {
 }
 
 /** Throw InputError for a cell that shows the traces of a spreadsheet, and so is not what its author meant. */
-function checkCell(cell, isQuoted, { name, type, isKey, isTyped }) {
+function checkCell(cell, isQuoted, { heading, type, isTyped }) {
+  const typed = isTyped ? heading : `${heading} (${type})`;
   if (!isTyped && hasApostrophe(cell)) {
     throw new InputError(
-      `the apostrophe of ${quoted(cell)} may be there for a spreadsheet. Name the column ${quoted(`${name} (${type})`)} to drop it; two then stand for one`,
+      `the apostrophe of ${quoted(cell)} may be there for a spreadsheet. Write the heading as ${quoted(typed)} to drop it; two then stand for one`,
     );
   }
   // Exports of 1.0.0rc1 have such text in quotes, without an apostrophe. A spreadsheet quotes only numbers with a comma.
   const isExportedText = isTyped && isQuoted && !cell.includes(",");
-  if (isKey && type === "S" && !isExportedText) refuseRounded(cell);
+  if (type === "S" && !isExportedText) {
+    refuseRounded(cell.trim(), `. If it is text, put an apostrophe before it, under the heading ${quoted(typed)}`);
+  }
 }
 
 function valueOf(cell, isQuoted, column, readNumber) {
   checkCell(cell, isQuoted, column);
-  const { type, isTyped, isJson } = column;
+  const { type, isTyped, isHeadingsType, isJson } = column;
   const text = isTyped ? unguarded(cell) : cell;
   if ((type === "S" || type === "B") && !isJson) return { [type]: text };
   if (type === "N") return { N: readNumber(text) };
@@ -161,30 +171,24 @@ function valueOf(cell, isQuoted, column, readNumber) {
     if (!words.includes(word)) throw new InputError(`${quoted(text)} is not ${words.join(" or ")}`);
     return { [type]: word !== "false" };
   }
+  if (!isJson && !/^\s*[[{]/.test(text)) {
+    const cause = isHeadingsType ? `. If the (${type}) of its heading is a unit, change the column's name and type` : "";
+    throw new InputError(`${quoted(text)} is no ${TYPE_NAMES[type].toLowerCase()}${cause}`);
+  }
   const reason = cell.length >= CELL_CHARACTERS_MAX ? ", which is so long that a spreadsheet may have cut it off" : "";
   const content = at(`in the cell's JSON${reason}`, () => parseJson(text));
-  if (type.length === 1 && isTyped) return { [type]: content };
+  if (type.length === 1 && isHeadingsType) return { [type]: content };
   if (type.length === 2 && Array.isArray(content)) return { [type]: content.map((each) => each?.text ?? each) };
   const value = fromPlain(content);
   if (typeOf(value) !== type) throw new InputError(`${quoted(text)} is no ${TYPE_NAMES[type].toLowerCase()}`);
   return value;
 }
 
-/**
- * Return {columns, entries}. `entries` yields [place, item], and throws InputError at the first wrong row.
- *
- * `keyTypes` maps the names of all key attributes to their types, the partition key first. `types` does so for the
- * columns whose type the user chose.
- */
-export function readCsv(whole, keyTypes, { types = new Map(), decimalMark = "" }) {
+/** Throw InputError unless the `columns` of the row `head` have names that make items of the table. */
+function checkColumns(head, columns, keyTypes) {
   const [keyName] = keyTypes.keys();
-  const hint = /^"?sep=([,;\t|])"?[,;\t|]*(\r\n?|\n)/i.exec(whole);
-  const [text, firstLine] = hint ? [whole.slice(hint[0].length), 2] : [whole, 1];
-  const separator = hint?.[1] ?? separatorOf(text, keyName, firstLine);
-  const rows = rowsOf(text, separator, firstLine);
-  const head = rows.next().value;
-  if (!head) throw new InputError("the file is empty");
-  const columns = head.cells.map((cell) => columnOf(cell, keyTypes, types));
+  const unnamed = columns.find(({ heading, name }) => heading && !name);
+  if (unnamed) throw new InputError(`the column ${quoted(unnamed.heading)} needs a name`);
   if (!columns.some(({ name }) => name === keyName)) {
     const found = columns.slice(0, 8).map(({ name }) => quoted(name));
     throw new InputError(
@@ -206,6 +210,28 @@ export function readCsv(whole, keyTypes, { types = new Map(), decimalMark = "" }
       `line ${head.line} has a blank before the key ${quoted(padded.name)}. Remove the blanks behind separators: they would be a part of each key`,
     );
   }
+}
+
+/**
+ * Return {columns, doubtful, entries}. `entries` yields [place, item], and throws InputError at the first wrong row.
+ *
+ * `keyTypes` maps the names of all key attributes to their types, the partition key first. `choices` maps headings to
+ * the {name, type} that the user chose. `doubtful` is a heading that may end in a type or in a unit; `brackets` must
+ * then be "types" or "units".
+ */
+export function readCsv(whole, keyTypes, { choices = new Map(), brackets = "", decimalMark = "" }) {
+  const [keyName] = keyTypes.keys();
+  const hint = /^"?sep=([,;\t|])"?[,;\t|]*(\r\n?|\n)/i.exec(whole);
+  const [text, firstLine] = hint ? [whole.slice(hint[0].length), 2] : [whole, 1];
+  const separator = hint?.[1] ?? separatorOf(text, keyName, firstLine);
+  const rows = rowsOf(text, separator, firstLine);
+  const head = rows.next().value;
+  if (!head) throw new InputError("the file is empty");
+  const headings = head.cells.map((cell) => cell.trim());
+  const isExport = headings.some((heading) => typedHeading(heading)?.name === keyName);
+  const doubtful = isExport ? undefined : headings.find(typedHeading);
+  const hasTypes = isExport || brackets === "types";
+  const columns = headings.map((heading) => columnOf(heading, hasTypes, keyTypes, choices.get(heading)));
   const labelCount = columns.findIndex(({ name }) => name); // pandas and R write row labels without a heading
   const hasNumbers = columns.some(({ type }) => type === "N");
   const allCells = hasNumbers ? cellsOf(rowsOf(text, separator, firstLine), columns) : [];
@@ -233,7 +259,11 @@ export function readCsv(whole, keyTypes, { types = new Map(), decimalMark = "" }
   }
 
   function* entries() {
+    if (doubtful && !brackets) {
+      throw new InputError(`the heading ${quoted(doubtful)} may end in a type or in a unit. Choose what brackets mean`);
+    }
+    checkColumns(head, columns, keyTypes);
     for (const row of rows) yield [`line ${row.line}`, at(`line ${row.line}`, () => itemOf(row))];
   }
-  return { columns: columns.filter(({ name }) => name), entries: entries() };
+  return { columns: columns.filter(({ heading }) => heading), doubtful, entries: entries() };
 }

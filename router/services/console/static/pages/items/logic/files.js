@@ -95,9 +95,9 @@ function checkedItems(entries, table) {
 }
 
 /**
- * Return {format, columns, items} for a file that the described table can take whole, else {format, columns, problem}.
+ * Return {format, columns, doubtful} and, if the described table can take the whole file, `items`; else `problem`.
  *
- * The content tells the format. `options` has `encoding`, and for CSV `types` and `decimalMark`.
+ * The content tells the format. `options` has `encoding`, and for CSV those of `readCsv`.
  */
 export function readItems(bytes, table, options = {}) {
   let found = {};
@@ -108,5 +108,5 @@ export function readItems(bytes, table, options = {}) {
     found = /^\s*[[{]/.test(text) ? readJson(text, table) : { format: "csv", ...readCsv(text, keyTypes, options) };
     return checkedItems(found.entries, table);
   });
-  return { format: found.format, columns: found.columns, items, problem };
+  return { format: found.format, columns: found.columns, doubtful: found.doubtful, items, problem };
 }

@@ -164,6 +164,19 @@ export function createCall(table, item) {
   };
 }
 
+/** Return an UpdateItem that sets the attributes of `part`, removes those of `names` that it lacks, and keeps all others. */
+export function mergeCall(table, part, names = []) {
+  const Key = keyOf(table, part);
+  // Unlike an expression, this member has room for any number of attributes.
+  const updates = [...new Set([...names, ...Object.keys(part)])]
+    .filter((name) => !Object.hasOwn(Key, name))
+    .map((name) => [name, attribute(part, name) ? { Action: "PUT", Value: part[name] } : { Action: "DELETE" }]);
+  return {
+    operation: "UpdateItem",
+    request: { TableName: table.TableName, Key, ...(updates.length && { AttributeUpdates: Object.fromEntries(updates) }) },
+  };
+}
+
 const valueAt = (item, steps) => steps.reduce((value, name) => value?.M && attribute(value.M, name), { M: item });
 
 /** Return the paths at which two maps differ. It enters at most `depth` levels of maps; a list or set differs as a whole. */

@@ -46,10 +46,10 @@ export const hasApostrophe = (cell) => cell.startsWith("'") && needsApostrophe(c
 export const needsJson = (text) => text.length >= CELL_CHARACTERS_MAX || /[\r\0]/.test(text);
 
 /** Throw InputError for a long number as a spreadsheet saves it, without its last digits: 1.23457E+17. */
-export function refuseRounded(cell) {
+export function refuseRounded(cell, advice = "") {
   const [, fraction = "", exponent] = /^-?\d(?:[.,](\d{1,14}))?E\+(\d{2,3})$/.exec(cell) ?? [];
   if (Number(exponent) >= Math.max(DIGITS_MAX, fraction.length + 1)) {
-    throw new InputError(`${quoted(cell)} looks like a long number that a spreadsheet has rounded. Write it in full`);
+    throw new InputError(`${quoted(cell)} looks like a long number that a spreadsheet has rounded. Write it in full${advice}`);
   }
 }
 

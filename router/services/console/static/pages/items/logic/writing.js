@@ -1,15 +1,15 @@
 // Writing many items through `send({operation, request})`, at the pace that the table allows.
 
 import { ATTEMPTS_MAX, THROTTLED, pauseMs } from "./backoff.js";
-import { createCall } from "./requests.js";
+import { createCall, mergeCall } from "./requests.js";
 
 const BATCH_ITEMS_MAX = 25;
 /** JSON may spell a byte with six, and a request has at most 16 MB. */
 const BATCH_CHARACTERS_MAX = 2_000_000;
-const PUTS_AT_ONCE = 6;
+const WRITES_AT_ONCE = 6;
 
 /** Call `step` until it returns 0, the number of items left. It waits longer each time that this number stays. */
-async function untilWritten(left, step, pause) {
+export async function untilDone(left, step, pause) {
   for (let attempts = 1; ; attempts++) {
     const now = await step().catch((error) => {
       // The error's own message says whether the table's limit or the cluster's capacity was reached.
@@ -48,13 +48,21 @@ export async function replaceAll({ TableName }, items, { send, pause, tally }) {
       batch = left;
       return left.length;
     };
-    await untilWritten(batch.length, step, pause);
+    await untilDone(batch.length, step, pause);
+  }
+}
+
+async function writeEach(items, write, pause) {
+  for (let start = 0; start < items.length; start += WRITES_AT_ONCE) {
+    const writes = items.slice(start, start + WRITES_AT_ONCE).map((item) => untilDone(1, () => write(item).then(() => 0), pause));
+    const failed = (await Promise.allSettled(writes)).find(({ status }) => status === "rejected");
+    if (failed) throw failed.reason;
   }
 }
 
 /** Put the items whose keys are new. `tally("kept", 1)` hears of each of the others. */
-export async function addNew(table, items, { send, pause, tally }) {
-  const step = async (item) => {
+export function addNew(table, items, { send, pause, tally }) {
+  const write = async (item) => {
     try {
       await send(createCall(table, item));
       tally("written", 1);
@@ -62,11 +70,15 @@ export async function addNew(table, items, { send, pause, tally }) {
       if (error.code !== "ConditionalCheckFailedException") throw error;
       tally("kept", 1);
     }
-    return 0;
   };
-  for (let start = 0; start < items.length; start += PUTS_AT_ONCE) {
-    const puts = items.slice(start, start + PUTS_AT_ONCE).map((item) => untilWritten(1, () => step(item), pause));
-    const failed = (await Promise.allSettled(puts)).find(({ status }) => status === "rejected");
-    if (failed) throw failed.reason;
-  }
+  return writeEach(items, write, pause);
+}
+
+/** Set the items' attributes, and keep all others. `names` are a sheet's columns: an empty cell removes its attribute. */
+export function mergeAll(table, items, { send, pause, tally, names }) {
+  const write = async (item) => {
+    await send(mergeCall(table, item, names));
+    tally("written", 1);
+  };
+  return writeEach(items, write, pause);
 }
