@@ -107,8 +107,8 @@ def add_drain(commands: Commands) -> None:
     for name, summary, text in (
         (
             "drain",
-            "empty a storage node",
-            "Move all replicas and leaderships of a storage node to others; it gets no new ones until `undrain`.",
+            "move all data off a storage node",
+            "Move all data of a storage node to others; it gets none until `undrain`. A restart needs no drain.",
         ),
         (
             "undrain",
