@@ -102,7 +102,11 @@ class VersionReconciler(Reconciler):
         adopters = {name for name, each in after.items() if each and each.version >= NEWEST}
         if adopters >= {name for name, each in before.items() if each is not None}:
             await self._catalog.write([(update if setting else insert)(raised(setting))])
-            log.info("all processes are upgraded: the cluster version is now %d", NEWEST)
+            log.info(
+                "all processes are upgraded: the cluster version is now %d. Requests go on, new features work, "
+                "and the previous release no longer starts. Take the changelog's steps for after the upgrade",
+                NEWEST,
+            )
 
 
 class UpgradingFeature(Feature):

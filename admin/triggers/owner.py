@@ -154,7 +154,10 @@ class Owner:
                 )
                 self._waits_since = min(self._waits_since, now())
                 if now() - self._waits_since > LONG_WAIT_S:
-                    await self._note_error(WAITS + shown(error))
+                    await self._note_error(
+                        f"{WAITS}the trigger cannot start, so changes are not delivered. "
+                        f"Run `quorate status`: {shown(error)}"
+                    )
             except TriggerError as error:
                 await self._note_error(shown(error))
             except Exception:

@@ -56,10 +56,13 @@ def _lines(answer: admin_pb2.Triggers) -> Iterator[str]:
     )
     yield render_table(head, rows) if rows else "no triggers"
     for each in answer.triggers:
+        trigger = f"{each.id[:SHORT_ID]} ({each.table_name} to {each.target})"
         if each.problem:
-            yield f"{each.id[:SHORT_ID]} is held up: {each.problem}"
+            yield f"{trigger} is held up: {each.problem}"
         if each.last_error not in ("", each.problem):
-            yield f"{each.id[:SHORT_ID]} last failed at {iso_time(each.last_error_ms / 1000)}: {each.last_error}"
+            yield f"{trigger} last failed at {iso_time(each.last_error_ms / 1000)}: {each.last_error}"
+    if any(each.problem for each in answer.triggers):
+        yield "Changes wait only as long as their stream keeps them: see docs/run/runbook.md#quoratetriggerheldup"
     for lost in answer.given_up:
         yield (
             f"{iso_time(lost.time_ms / 1000)} gave up {lost.records} of {lost.shard_id},"

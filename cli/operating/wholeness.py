@@ -47,7 +47,7 @@ def lacking(status: admin_pb2.ClusterStatusResponse) -> str:
             if not reason and wanted > 1 and (shared := shared_domain(partition, domain_of)):
                 reason = f"two replicas in {shared}"
             if reason:
-                return f"group {partition.group} {owner_name(partition)}: {reason}"
+                return f"{_subject(partition)}: {reason}"
     for node in nodes:
         if node.awaits_vectors:
             return f"{node.name} is loading vectors"
@@ -58,9 +58,27 @@ def lacking(status: admin_pb2.ClusterStatusResponse) -> str:
     return "" if status.is_healthy else "not healthy"
 
 
+def _subject(partition: admin_pb2.PartitionState) -> str:
+    if not partition.group:
+        return "the catalog"
+    kind = "index" if partition.index_number else "table"
+    return f"{kind} {owner_name(partition)} (group {partition.group})"
+
+
+def _without_leader(partition: admin_pb2.PartitionState) -> str:
+    """Return what clients notice while a partition has no leader."""
+    if not partition.group:
+        return "tables cannot be changed"
+    return (
+        "it falls behind its table"
+        if partition.index_number
+        else "some writes and strong reads fail"
+    )
+
+
 def _partition_lacks(partition: admin_pb2.PartitionState, wanted: int) -> str:
     if not partition.leader_node_id:
-        return "no leader"
+        return f"no leader, so {_without_leader(partition)}"
     if len(partition.replicas) < wanted:
         return f"{len(partition.replicas)} of {wanted} replicas"
     for replica in partition.replicas:
@@ -90,7 +108,7 @@ def _not_caught_up(
             wanted = committed.get((partition.group, replica.replica_id), 0)
             if replica.lag_entries and replica.applied_index < wanted:
                 where = replica.node_name or replica.node_id
-                return f"group {partition.group} {owner_name(partition)}: the replica on {where} has not caught up"
+                return f"{_subject(partition)}: the replica on {where} has not caught up"
     return ""
 
 
@@ -190,7 +208,8 @@ def wait_until_whole(
         print(json.dumps({"is_whole": not reason, "lacking": reason}), file=out)
     elif reason:
         advances = timeout_s is not None and progress.seen_at_s is not None
-        print(f"not within {limit_s:g} s: {reason}" + f"; {PROGRESS}" * advances, file=out)
+        step = f"; {PROGRESS}" if advances else ". Stop no storage node, and run `quorate status`"
+        print(f"not within {limit_s:g} s: {reason}{step}", file=out)
     else:
         print("every partition has all its replicas, in step", file=out)
     return 1 if reason else 0

@@ -72,14 +72,15 @@ def check_order(
         raise ValidationError(f"The table has another TableId: {BEGIN_AGAIN}")
     if is_same_id or not table.may_have_old_scans:
         return
-    until = f"an operator runs `quorate encryption allow-scans {table.name}`"
+    remedy = f"ask an operator to run `quorate encryption allow-scans {table.name}`"
     if is_segment:
         raise ValidationError(
-            "A key conversion has changed the segments of the table, so a parallel Scan must begin again in all "
-            f"of them. It is refused until {until}"
+            f"Table {table.name} refuses parallel Scans, because a key conversion has changed its segments. "
+            f"Scan without segments, or {remedy} and begin again in all of them"
         )
     if start_key is not None and start_key.get(MARK) != _MARKED:
         raise ValidationError(
-            f"{ESK_INVALID}: {BEGIN_AGAIN}, and pass each LastEvaluatedKey on as it is. Keys without its "
-            f"attribute {MARK}, as those of DAX, are refused until {until}"
+            f"{ESK_INVALID}: a key conversion has changed the order of table {table.name}, so this read could miss "
+            "items. Begin again at the first page, and pass each LastEvaluatedKey on with all its attributes. "
+            f"If your client cannot, {remedy}"
         )

@@ -89,7 +89,7 @@ def moving(table: TableDescription) -> DynamoDBError:
     """Return the error for a table whose items are on their way to other partitions."""
     if table.converted_from and table.strong is None:
         return ServiceUnavailableError(
-            f"The new partitions of table {table.name} are not known yet"
+            f"Table {table.name} is being moved to new partitions. Send the request again"
         )
     return _unavailable(table, "its items are being moved")
 

@@ -136,7 +136,10 @@ class Copier:
         self._timestamp = max(self._timestamp, *(each.timestamp for each in reports.values()))
         progress = followed(self.progress, reports)
         if progress is None:
-            log.warning("a conversion has lost track of changes, and compares all items")
+            log.warning(
+                "a conversion has lost track of changes, and compares all items",
+                extra={"table": self._source.name},
+            )
             progress = begun(reports, sweeps=True)
         if progress.sweeps and self._has_versions:
             raise CopyIsSpoilt

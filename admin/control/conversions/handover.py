@@ -193,8 +193,8 @@ class Handover:
         if own.is_loading:
             ends.reverse()
         (self._from, self._source_row), (self._to, self._target_row) = ends
-        self._source = Side(self._from, self._source_row)
-        self._target = Side(self._to, self._target_row)
+        self._source = Side(self._from, self._source_row, job.table_name)
+        self._target = Side(self._to, self._target_row, job.table_name)
         self._fences = int(job.args.get(_FENCES, 0))
         self._failures = int(job.args.get(_FAILURES, 0))
         self._began = around.now()
@@ -252,7 +252,7 @@ class Handover:
         self, cluster: Cluster, table: TableDescription
     ) -> dict[int, CopyReport]:
         """Wait until all of a table's partitions have its rules, and return their reports."""
-        side, until = Side(cluster, table), self._around.now() + RULES_S
+        side, until = Side(cluster, table, self.job.table_name), self._around.now() + RULES_S
         await side.refresh()
         while True:
             reports = await side.survey()

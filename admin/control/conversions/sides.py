@@ -82,8 +82,13 @@ class ScannedItem(NamedTuple):
 class Side:
     """One cluster's partitions of a table. A method raises `NotYet` if a partition does not answer."""
 
-    def __init__(self, cluster: Cluster, table: TableDescription) -> None:
-        """Create the side of a row. Only what never changes in a conversion is used of it."""
+    def __init__(self, cluster: Cluster, table: TableDescription, name: str) -> None:
+        """Create the side of a row. Only what never changes in a conversion is used of it.
+
+        `name` is the table's name for its users. The row of a hidden copy has another.
+        """
+        self.name = name
+        self._subject = f"{'the new copy of ' * table.is_loading}table {name} in {cluster.name}"
         self._cluster = cluster
         self._table = table
         self.keyspace, self._end = table_range(table.table_id)
@@ -91,7 +96,7 @@ class Side:
         self.is_replica = table.replication is not None
         self._local_indexes = local_index_rules(table)
         self._by_key = TableClient(
-            cluster.catalog, cluster.client, table, lambda why: NotYet(f"{cluster.name}: {why}")
+            cluster.catalog, cluster.client, table, lambda why: NotYet(f"{self._subject}: {why}")
         )
 
     async def refresh(self) -> None:
@@ -105,17 +110,23 @@ class Side:
         if not view.has_whole(table_id, index):
             await self.refresh()
         if not view.has_whole(table_id, index):
-            raise NotYet(f"{self._cluster.name} does not have all of the table's partitions")
+            raise NotYet(f"not all partitions of {self._subject} are known yet")
         return view.partitions(table_id, index).rows
 
     def _expect(self, kind: type[_AnswerT], group: int, answer: Answer) -> _AnswerT:
         if isinstance(answer, kind):
             return answer
+        partition = f"partition {group} of {self._subject}"
         if isinstance(answer, Refused):
-            trouble = f"refuses: {answer.message}"
-        else:
-            trouble = "is moving" if isinstance(answer, WrongPartition) else "does not answer"
-        raise NotYet(f"partition {group} of {self._cluster.name} {trouble}")
+            raise NotYet(f"{partition} refuses: {answer.message}")
+        if isinstance(answer, WrongPartition):
+            raise NotYet(f"{partition} is moving")
+        effect = (
+            "Requests do not use that copy yet"
+            if self._table.is_loading
+            else "Requests for its items may fail"
+        )
+        raise NotYet(f"{partition} does not answer. {effect}; run `quorate status` there")
 
     async def _ask_all(self, requests: Iterable[GroupRequest], at_once: int) -> list[Answer]:
         slots = asyncio.Semaphore(at_once)
@@ -254,7 +265,7 @@ class Side:
             if not failed:
                 return
             left = [action for write in failed for action in write.actions]
-        raise NotYet(f"{self._cluster.name} does not take the items, or its indexes cannot keep up")
+        raise NotYet(f"{self._subject} does not take the items, or its indexes cannot keep up")
 
     async def write_to_all(self, batch: FeedBatch) -> None:
         """Let every partition take a round without actions. None takes a write of an earlier round after that."""
@@ -266,7 +277,7 @@ class Side:
             ]
             if not await self._send(writes, pause_s, QUESTIONS_AT_ONCE):
                 return
-        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
+        raise NotYet(f"the partitions of {self._subject} keep moving")
 
     async def _send(
         self, writes: Sequence[Write], pause_s: float, at_once: int = WRITES_AT_ONCE

@@ -146,7 +146,7 @@ class KeyConversionJobs:
         self, job: JobRow, fenced: TableDescription, filled: TableDescription, *more: RowWrite
     ) -> JobRow:
         """Pass the commit point."""
-        now_ms, side = self._around.now_ms(), Side(self._around.regional, fenced)
+        now_ms, side = self._around.now_ms(), Side(self._around.regional, fenced, job.table_name)
         jobs: list[RowWrite] = []
         if fenced.replication is not None:
             reports = await side.survey()

@@ -6,7 +6,7 @@ from typing import Final
 
 from admin.control.regions.restores import restore_notes, stage_of
 from admin.control.regions.survey import ReplicaSurvey
-from admin.control.regions.verdicts import FILLING, OUT_OF_SERVICE, REPAIRING
+from admin.control.regions.verdicts import FILLING, OUT_OF_SERVICE, REPAIRING, next_step
 from catalog.global_tables.locked_replicas import lock_in
 from catalog.global_tables.shared_settings import overruled_changes
 from catalog.global_tables.waiting import waiting_reason
@@ -83,6 +83,7 @@ async def region_states(
         if (lock := lock_in(table.replication, name))
     ]
     notes = [
+        *sorted(filter(None, map(next_step, verdicts))),
         *sorted(locked),
         *sorted(waiting),
         *sorted(text for table in tables for text in overruled_changes(table)),

@@ -18,7 +18,7 @@ from catalog.regions import Replication
 from datamodel.plurals import counted
 from proto.admin_pb2 import ReplicaVerdict
 from proto.replication_pb2 import Proof
-from proto.wire.region_messages import BEHIND_MS
+from proto.wire.region_messages import BEHIND_MS, OLD_ITEMS
 
 # The values of `ReplicaVerdict.state`. Scripts and alerts compare them, and the manual explains each.
 FAILED: Final = "failed"
@@ -128,11 +128,11 @@ class _Evidence:
         if State.FAILED in states:
             return FAILED, f"{region} has another table of that name, or had a stale one"
         if State.STALE in states or proof.is_stale:
-            return STALE, "it may hold items that the others have deleted and forgotten"
+            return STALE, "it is too old, and may hold items that other regions have deleted"
         if is_unfilled and not self._sources.keys() - {region}:
             return STRANDED, "it is not whole, and no replica is left to fill it"
         if proof.is_stranded and not is_unfilled:
-            return STRANDED, "it has lost a range of keys, and no other replica is whole"
+            return STRANDED, "it has lost some items, and no other replica is whole"
         if lock := lock_in(self._replication, region):
             return LOCKED, lock.refusal
         if max(states) >= State.DROPPED:
@@ -149,7 +149,7 @@ class _Evidence:
         if refusers := self.refusers(region):
             return (
                 UNPROVEN,
-                f"it has items that {', '.join(refusers)} may have deleted and forgotten",
+                f"its old items are refused by {', '.join(refusers)}, where they may have been deleted",
             )
         for each in (region, self._replication.region, *self._writers):
             if reason := next(self._reasons(each), ""):
@@ -219,5 +219,25 @@ class _Evidence:
 
 def _hindrance(proof: Proof) -> str:
     """Return what holds up a replica's repair; empty if nothing does."""
-    held = (each for each in proof.sources if each.waits_for)
-    return next((f"the repair from {each.region} waits: {each.waits_for}" for each in held), "")
+    for each in proof.sources:
+        if each.waits_for == OLD_ITEMS:  # processes compare that text, so it cannot change
+            return f"it refuses old items of {each.region}, which may have been deleted"
+        if each.waits_for:
+            return f"the repair from {each.region} waits: {each.waits_for}"
+    return ""
+
+
+def next_step(verdict: ReplicaVerdict) -> str:
+    """Return what clients notice of a replica that needs an operator, and what to do; empty for any other."""
+    replica = f"{verdict.table_name} in {verdict.region}"
+    if verdict.state in OUT_OF_SERVICE:
+        return (
+            f"{replica} is out of service. Send its clients to another region, "
+            "and see docs/run/runbook.md#quoratereplicaoutofservice"
+        )
+    if verdict.state == UNPROVEN and verdict.is_refused:
+        return (
+            f"reads of {replica} return items that other regions lack. To keep or drop those, "
+            "see docs/run/runbook.md#quoratereplicaunproven"
+        )
+    return ""

@@ -69,7 +69,7 @@ class Endings:
                 version += LAST_VERSION
             elif any(each.is_decision for each in report.transactions):
                 # Probe: a partition is kept because it holds a decision.
-                return f"group {row.group} has decided a transaction that is not done everywhere"
+                return f"its partition {row.group} has decided a transaction that is not done everywhere"
             else:
                 return ""
         # Probe: a partition is kept because it does not report.
@@ -93,9 +93,9 @@ class Endings:
         try:
             intents = await self.intents(list(filter(PartitionOwners(view).is_in_service, others)))
         except NotYet as error:
-            return {row.group: f"group {row.group} is lost, and {error}" for row in lost}
+            return {row.group: f"its partition {row.group} is lost, and {error}" for row in lost}
         return {
-            row.group: f"group {row.group} is lost with open transactions: run `quorate recover`"
+            row.group: f"its partition {row.group} is lost, and blocks items of other tables: run `quorate recover`"
             if any(row.start <= each.anchor < row.end for each in intents)
             else ""
             for row in lost
@@ -109,7 +109,9 @@ class Endings:
         # Followers name a leader too that is busy, or that a move has not yet written into the row.
         named = ((each.term, each.leader_node_id) for each in seen if each.leader_node_id)
         leader = self._catalog.view.nodes.get(max(named, default=(0, ""))[1])
-        silent = f"group {row.group} has no leader that reports its transactions"
+        silent = (
+            f"{self._shown(row)} has no leader that reports its transactions: run `quorate status`"
+        )
         if leader is None:
             return silent
         try:
@@ -119,7 +121,12 @@ class Endings:
             report = await self._nodes.report_transactions(leader, row.group)
         except (NodeUnreachable, NodeRefused):
             return silent
-        return report if report.end >= row.end else f"group {row.group} is being split"
+        return report if report.end >= row.end else f"{self._shown(row)} is being split"
+
+    def _shown(self, row: PartitionRow) -> str:
+        """Name a partition with its table, which need not be the one that is being deleted."""
+        table = self._catalog.view.tables_by_id.get(row.table_id)
+        return f"partition {row.group} of {f'table {table.name}' if table else 'a deleted table'}"
 
     async def _statuses(self, rows: Sequence[PartitionRow]) -> _Statuses:
         known = self._catalog.view.nodes

@@ -96,6 +96,14 @@ class Feeds:
         if self._table_id not in view.tables_by_id and not view.table_groups(self._table_id):
             raise TriggerError("The table does not exist")
 
+    @property
+    def table_name(self) -> str:
+        """The name of the trigger's table, which its stream outlives; empty if the catalog has neither."""
+        if table := self._view.tables_by_id.get(self._table_id):
+            return table.name
+        stream = self._view.streams.get((self._table_id, self._label or ""))
+        return stream.table_name if stream else ""
+
     async def describe(self, group: int) -> FeedDescription:
         """Describe a partition's feed for reading it, which needs the table's key."""
         self.check_key()
@@ -160,7 +168,9 @@ class Feeds:
                 if page.records:
                     return page.records[0].timestamp / 1e6
                 if page.position <= position:
-                    raise TriggerError(f"Partition {group} was read at a replica that lags")
+                    raise TriggerError(
+                        f"Partition {group} of table {self.table_name} was read at a replica that lags"
+                    )
                 position = page.position
         return inf
 
@@ -207,7 +217,10 @@ class Feeds:
     ) -> _Answer:
         answer = await self.source.client.request(request, wait_s + TIMEOUT_S)
         if not isinstance(answer, kind):
-            raise TriggerError(f"Partition {request.group} cannot be read: {type(answer).__name__}")
+            raise TriggerError(
+                f"Partition {request.group} of table {self.table_name} cannot be read ({type(answer).__name__}), "
+                "so its changes wait: run `quorate status`"
+            )
         return answer
 
 

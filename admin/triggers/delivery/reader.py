@@ -303,7 +303,8 @@ class Reader:
 
         while (parent := awaited()) is not None:
             await self._wait(
-                f"partition {self._group} follows the earlier changes of partition {parent._group}",
+                f"table {self._sender.feeds.table_name} has split, and its earlier changes must reach the target "
+                f"first (partition {self._group} follows {parent._group})",
                 lambda: awaited() is None,
             )
             if (parent := awaited()) is not None:
@@ -330,7 +331,8 @@ class Reader:
             self._changed()
             await self.waiters.until(lambda: not self._has_stream_ended())
         else:
-            reason = f"partition {self._group} does not record its stream yet"
+            table = self._sender.feeds.table_name
+            reason = f"partition {self._group} of table {table} does not record its stream yet"
             await self._wait(reason, self._has_stream_ended)
 
     async def _wait(self, reason: str, is_over: Callable[[], bool]) -> None:

@@ -151,6 +151,7 @@ class Sender:
             "a trigger has given up records, which will never reach its target",
             extra={
                 "trigger": self._trigger_id,
+                "table": self.feeds.table_name,
                 "first": first,
                 "last": final,
                 "condition": condition,

@@ -37,7 +37,10 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
         check_is_accessible(table.encryption)
         check_is_not_converting(table)
         if table.converts_to and table.is_fenced:
-            raise ServiceUnavailableError(f"Table {name} is paused for the conversion of its keys")
+            raise ServiceUnavailableError(
+                f"Table {name} is paused for the conversion of its keys, so no backup was made. "
+                "Send the request again"
+            )
         at_us = await fetch_call_us(table, call)
         cluster, table = await services.tables.fetch_location(table, left_s(call))
         check_is_not_converting(table)

@@ -69,7 +69,8 @@ def test_code_and_positions_outlive_the_cluster_and_failures_are_shown(tmp_path)
         )
         shown = command(cluster)
         assert shown.returncode == 1
-        assert "is held up: Function call failed" in shown.stdout
+        assert "(orders to function function) is held up: Function call failed" in shown.stdout
+        assert shown.stdout.endswith("keeps them: see docs/run/runbook.md#quoratetriggerheldup\n")
         assert "AssertionError:  [2Jbad item" in shown.stdout
         labels = f'{{table="orders",target="function function",trigger="{uuid}"}}'
         assert (

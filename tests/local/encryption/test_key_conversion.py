@@ -421,13 +421,18 @@ async def test_segments_and_bare_keys_are_refused_until_an_operator_allows_them(
         said = await cluster.said("encryption")
         assert "refuse parallel Scans and bare start keys: orders" in said
         with pytest.raises(
-            Refused, match=r"ValidationException.*in all of them.*allow-scans orders"
+            Refused,
+            match=r"ValidationException.*Table orders refuses parallel Scans.*allow-scans orders.*in all of them",
         ):
             await segment(1)
         assert len(await segment(0, 1)) == 20
         marked = await page(cluster, "table")
         bare = {"LastEvaluatedKey": {"pk": marked["Items"][-1]["pk"]}}
-        with pytest.raises(Refused, match=r"ValidationException.*allow-scans orders"):
+        with pytest.raises(
+            Refused,
+            match=r"ValidationException.*order of table orders, so this read could miss items\. Begin again.*"
+            r"all its attributes\. If your client cannot, ask .*allow-scans orders",
+        ):
             await page(cluster, "table", bare)
 
         ran = await allow_scans(cluster, "orders", "--yes")

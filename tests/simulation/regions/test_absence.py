@@ -96,11 +96,18 @@ def test_two_old_copies_bring_no_deleted_item_to_a_region_that_was_never_restore
         def are_refused() -> bool:
             found = reasons(scene, scene.c)
             assert "up to date" not in (found[REGIONS["a"]][0], found[REGIONS["b"]][0])
-            refusal = "unproven", f"it has items that {REGIONS['c']} may have deleted and forgotten"
+            refusal = (
+                "unproven",
+                f"its old items are refused by {REGIONS['c']}, where they may have been deleted",
+            )
             return found[REGIONS["a"]] == found[REGIONS["b"]] == refusal
 
         scene.until(are_refused, "not-refused", lambda: reasons(scene, scene.c))
         assert "up to date" not in repair(scene.c)
+        notes = scene.command(scene.c, "Regions").notes
+        assert (
+            f"reads of {TABLE} in {REGIONS['a']} return items that other regions lack" in notes[0]
+        )
         assert contents(scene.c, TABLE) == scene.items
         assert set(DELETED) <= set(contents(scene.a, TABLE))
 

@@ -65,6 +65,7 @@ def test_a_new_cluster_has_the_newest_version_before_its_first_table(tmp_path):
 
 
 def test_it_rises_a_minute_after_the_last_older_process_and_then_refuses_it(tmp_path, old, caplog):
+    caplog.set_level("INFO", "admin.control.upgrading")
     with half_upgraded(tmp_path, old) as (world, cluster):
         (router,) = cluster.routers
         world.run(world.now + UPGRADED_S_MIN + MARGIN_S)
@@ -86,6 +87,7 @@ def test_it_rises_a_minute_after_the_last_older_process_and_then_refuses_it(tmp_
         assert versions(cluster) == (NEWEST, {NEWEST})
         assert contents(cluster, "songs") == {"one": 1}
         assert "refused the" not in caplog.text
+        assert f"version is now {NEWEST}. Requests go on, new features work, and" in caplog.text
 
         old.add(router.name)
         restart(router)

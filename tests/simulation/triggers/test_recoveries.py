@@ -181,7 +181,8 @@ def test_a_partition_that_waits_long_for_its_parent_says_so(tmp_path):
         scene.switch(is_on=True)
         scene.wait(35.0)
         assert scene.said() == (
-            f"It waits: partition {child.group} follows the earlier changes of partition {parent.group}"
+            f"It waits: table {TABLE} has split, and its earlier changes must reach the target first "
+            f"(partition {child.group} follows {parent.group})"
         )
         scene.target.is_slow_for = None
         scene.check_delivery()
@@ -194,4 +195,17 @@ def test_a_trigger_that_cannot_read_its_positions_says_so(tmp_path):
             scene.close_replicas(node, scene.position_partitions())
         scene.switch(is_on=True, waits=False)
         scene.wait(60.0)
-        assert scene.said().startswith("It waits: a partition of")
+        assert scene.said().startswith(
+            "It waits: the trigger cannot start, so changes are not delivered. Run `quorate status`: "
+        )
+        assert "of table quorate-system-triggers" in scene.said()
+
+
+def test_a_trigger_that_cannot_read_its_table_names_it(tmp_path):
+    with staged_scene(tmp_path) as scene:
+        (row,) = scene.partitions()
+        for node in scene.cluster.nodes:
+            scene.close_replicas(node, [row])
+        scene.until(lambda: "cannot be read" in scene.said(), "silent")
+        assert scene.said().startswith(f"Partition {row.group} of table {TABLE} cannot be read")
+        assert scene.said().endswith("so its changes wait: run `quorate status`")

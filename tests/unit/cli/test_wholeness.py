@@ -56,14 +56,14 @@ def without_leader():
         (sound(nodes=1, replicas=1), ""),
         (sound(is_catalog_current=False), "the catalog does not answer"),
         (sound(is_healthy=False), "not healthy"),
-        (sound(replicas=2), "group 4 t: 2 of 3 replicas"),
-        (without_leader(), "group 4 t: no leader"),
-        (with_replica(role="unreachable"), "group 4 t: the replica on n2 is unreachable"),
-        (with_replica(role="learner"), "group 4 t: the replica on n2 is learner"),
+        (sound(replicas=2), "table t (group 4): 2 of 3 replicas"),
+        (without_leader(), "table t (group 4): no leader, so some writes and strong reads fail"),
+        (with_replica(role="unreachable"), "table t (group 4): the replica on n2 is unreachable"),
+        (with_replica(role="learner"), "table t (group 4): the replica on n2 is learner"),
         (with_replica(lag_entries=999), ""),
-        (with_replica(lag_entries=5000), "group 4 t: the replica on n2 is 5000 entries behind"),
+        (with_replica(lag_entries=5000), "table t (group 4): the replica on n2 is 5000 entries behind"),
         # Its group's log is short, and what it holds is still on its way.
-        (with_replica(applied_index=0, lag_entries=9), "group 4 t: the replica on n2 is 9 entries behind"),
+        (with_replica(applied_index=0, lag_entries=9), "table t (group 4): the replica on n2 is 9 entries behind"),
         (with_node(is_reachable=False), "n3 does not answer"),
         (with_node(is_stuck=True), "n3 has stopped following a leader"),
         (with_node(passed_over="its disk is slow"), ""),
@@ -75,6 +75,32 @@ def without_leader():
 )  # fmt: skip
 def test_what_lacks(status, reason):
     assert wholeness.lacking(status) == reason
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"group": 0}, "the catalog: no leader, so tables cannot be changed"),
+        (
+            {"index_number": 1, "index_name": "day"},
+            "index t/day (group 4): no leader, so it falls behind its table",
+        ),
+    ],
+)
+def test_the_effect_of_a_missing_leader_depends_on_whose_it_is(fields, reason):
+    status = without_leader()
+    for name, value in fields.items():
+        setattr(status.partitions[0], name, value)
+    assert wholeness.lacking(status) == reason
+
+
+def test_giving_up_names_the_next_step(monkeypatch):
+    monkeypatch.setattr(wholeness, "fetch_status", lambda address: sound(replicas=2))
+    out = io.StringIO()
+    wholeness.wait_until_whole("a:1", 0, as_json=False, out=out)
+    assert out.getvalue() == (
+        "not within 0 s: table t (group 4): 2 of 3 replicas. Stop no storage node, and run `quorate status`\n"
+    )
 
 
 def test_it_waits_and_says_for_what(monkeypatch):
@@ -92,14 +118,15 @@ def test_it_waits_and_says_for_what(monkeypatch):
     assert code == 0
     assert out.getvalue().splitlines() == [
         "waiting: the admin process at a:1 does not answer: gone",
-        "waiting: group 4 t: no leader",
+        "waiting: table t (group 4): no leader, so some writes and strong reads fail",
         "every partition has all its replicas, in step",
     ]
 
 
 @pytest.mark.parametrize("timeout_s", [0, 3])
 @pytest.mark.parametrize(
-    ("applied", "reason"), [(95, ""), (94, "group 4 t: the replica on n2 has not caught up")]
+    ("applied", "reason"),
+    [(95, ""), (94, "table t (group 4): the replica on n2 has not caught up")],
 )
 def test_a_replica_that_lags_must_get_what_it_lacked(monkeypatch, timeout_s, applied, reason):
     later = with_replica(applied_index=applied, lag_entries=20)
@@ -115,7 +142,10 @@ def test_it_gives_up_in_time(monkeypatch):
     out = io.StringIO()
     code = wholeness.wait_until_whole("a:1", 3, as_json=True, out=out, sleep=lambda s: None)
     assert code == 1
-    assert json.loads(out.getvalue()) == {"is_whole": False, "lacking": "group 4 t: no leader"}
+    assert json.loads(out.getvalue()) == {
+        "is_whole": False,
+        "lacking": "table t (group 4): no leader, so some writes and strong reads fail",
+    }
 
 
 def test_the_time_of_slow_answers_counts(monkeypatch):

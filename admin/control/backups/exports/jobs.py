@@ -210,7 +210,10 @@ class ExportJobs:
             failure=failure.message[:FAILURE_LENGTH_MAX],
         )
         await self._end(job, failed)
-        log.warning("export failed", extra={"job": job.job_id, "reason": failed.failure})
+        log.warning(
+            "export failed",
+            extra={"job": job.job_id, "table": job.table_name, "reason": failed.failure},
+        )
         if row.files:
             # Whoever reads the folder without a manifest would take a part for the whole. This comes last: an
             # admin that lost its lease has failed above, and must not delete the files of its successor.

@@ -199,7 +199,9 @@ class ImportJobs:
         tally.row, tally.lines, tally.stored_count = row, [], tally.stored_count + len(lines)
         tally.places = []
         for place in places:
-            log.warning("import error", extra={"error": place.decode().rstrip()})
+            log.warning(
+                "import error", extra={"table": job.table_name, "error": place.decode().rstrip()}
+            )
         return job
 
     async def _abandon(self, begun: JobRow, failure: Failure) -> JobRow | None:

@@ -355,6 +355,10 @@ async def test_other_regions_show_a_locked_replica_and_it_catches_up():
         there = database._instance.regions[THERE].admin
         (note,) = (await there.api.Regions(RegionsRequest(), None)).notes
         assert key in note
+        assert (
+            "the KMS keys of these tables cannot be used: items. Requests for their items are refused: "
+            "see docs/run/runbook.md#quoratetablekeyrefused"
+        ) in admin_of(database).encryption.state().troubles
         assert (await admin_of(database).backups.loads.measure(table_of(database)))[0] == len(KEYS)
 
         await switch(database, key, is_on=True)

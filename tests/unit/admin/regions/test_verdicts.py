@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from admin.control.regions.verdicts import judge
+from admin.control.regions.verdicts import judge, next_step
 from admin.control.regions.wording import show_proof, show_state
 from catalog.global_tables.members import Member, State, with_member
 from catalog.regions import Replication, SharedSetting, TableReplica
@@ -12,7 +12,7 @@ from cli.operating.status import REPLICAS_SHOWN_MAX, render_status, render_verdi
 from cli.regions.running import region_line
 from proto import admin_pb2
 from proto.replication_pb2 import Proof
-from proto.wire.region_messages import BEHIND_MS
+from proto.wire.region_messages import BEHIND_MS, OLD_ITEMS
 
 IDS = {"a": 1, "b": 2, "c": 3}
 NOW_US = 1_000_000_000
@@ -177,8 +177,16 @@ def test_once_deletions_are_forgotten_the_others_must_have_pulled_from_a_replica
     assert [each.is_refused for each in regions.verdicts()] == [False, True, False]
     assert (
         show_state(regions.verdicts()[1])
-        == "unproven: it has items that c may have deleted and forgotten"
+        == "unproven: its old items are refused by c, where they may have been deleted"
     )
+    of_b.waits_for = OLD_ITEMS
+    assert regions.verdicts()[2].reason == "it refuses old items of b, which may have been deleted"
+    assert list(map(next_step, regions.verdicts())) == [
+        "",
+        "reads of songs in b return items that other regions lack. To keep or drop those, "
+        "see docs/run/runbook.md#quoratereplicaunproven",
+        "",
+    ]
     regions.answers["c"].epoch = b"before the items were admitted"
     assert not any(each.is_refused or each.is_proven for each in regions.verdicts())
 
@@ -189,3 +197,13 @@ def test_a_replica_with_a_partition_that_began_empty_is_filling_or_stranded():
     assert regions.states()[1] == "filling"
     regions.answers["b"].is_stranded = True
     assert regions.states()[1] == "stranded"
+
+
+@pytest.mark.parametrize("state", [State.FAILED, State.STALE])
+def test_a_replica_out_of_service_comes_with_its_table_and_a_next_step(state):
+    assert list(map(next_step, Regions(b=state).verdicts())) == [
+        "",
+        "songs in b is out of service. Send its clients to another region, "
+        "and see docs/run/runbook.md#quoratereplicaoutofservice",
+        "",
+    ]
