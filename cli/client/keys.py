@@ -41,6 +41,11 @@ def parse_key(text: str, types: Mapping[str, str]) -> Item:
     if not isinstance(given, dict) or given.keys() != types.keys():
         example = key_text({name: {kind: "..."} for name, kind in types.items()})
         raise CommandFailed(f"a key of this table is JSON like {example}")
+    return key_in(given, types)
+
+
+def key_in(given: Mapping[str, Any], types: Mapping[str, str]) -> Item:
+    """Return the normal key in a JSON object whose numbers are `Decimal`. Raises `CommandFailed`."""
     return {name: _value(given[name], name, kind) for name, kind in types.items()}
 
 

@@ -1,4 +1,4 @@
-"""Puts or deletes one item, on the condition that it is still exactly the item that the caller knows."""
+"""Writes one item, or one attribute of it, on the condition that this is still exactly what the caller knows."""
 
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -14,6 +14,7 @@ from datamodel.expressions.digests import (
     RULES_HEADER,
     digest_of_item,
 )
+from datamodel.items.attribute_values import AttributeValue, equal
 from datamodel.items.items import Item
 
 ABSENT: Final = ""
@@ -104,10 +105,52 @@ def try_to_replace(
                 f"{endpoint.url} cannot compare whole items: it must be Quorate,"
                 f" and proxies must pass on the header {DIGEST_HEADER}"
             ) from refusal
-        if RULES_CHANGED in refusal.reason:
-            raise RulesChanged(
-                f"the settings of {table} have changed, or an erasure has begun, since its past was read."
-                " Run the command again"
-            ) from refusal
+        _check_rules(table, refusal)
         raise
     return Attempt(True, units=answer.get("ConsumedCapacity", {}).get("CapacityUnits", 0))
+
+
+def replace_attribute(
+    endpoint: Endpoint,
+    table: str,
+    key: Item,
+    name: str,
+    expected: AttributeValue | None,
+    wanted: AttributeValue | None,
+    rules_version: int,
+) -> bool:
+    """Give an existing item's attribute the value `wanted`, if it is `expected`. None is no such attribute.
+
+    Writes of other attributes neither fail this one nor are lost. It returns and raises as `replace_item` does.
+    """
+    values = {":expected": expected, ":wanted": wanted}
+    condition = "attribute_not_exists(#name)" if expected is None else "#name = :expected"
+    request = {
+        "TableName": table,
+        "Key": key,
+        "UpdateExpression": "REMOVE #name" if wanted is None else "SET #name = :wanted",
+        "ConditionExpression": f"attribute_exists(#key) AND {condition}",
+        "ExpressionAttributeNames": {"#key": next(iter(key)), "#name": name},
+        "ExpressionAttributeValues": {at: each for at, each in values.items() if each is not None},
+        "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
+    }
+    headers = {RULES_HEADER: str(rules_version)} if rules_version else {}
+    try:
+        endpoint.call("UpdateItem", request, headers=headers)
+    except Refused as refusal:
+        if refusal.code == "ConditionalCheckFailedException":
+            found = msgspec.json.decode(refusal.body, type=_Failure).item
+            if found is None or wanted is None:
+                return found is not None and name not in found
+            return name in found and equal(found[name], wanted)
+        _check_rules(table, refusal)
+        raise
+    return True
+
+
+def _check_rules(table: str, refusal: Refused) -> None:
+    if RULES_CHANGED in refusal.reason:
+        raise RulesChanged(
+            f"the settings of {table} have changed, or an erasure has begun, since its past was read."
+            " Run the command again"
+        ) from refusal

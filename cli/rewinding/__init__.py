@@ -3,7 +3,8 @@
     parser.py     the flags of `quorate rewind`
     running.py    a rewind from its flags to its exit code
     starts.py     the file that lets a second run go on where the first one started
-    key_files.py  the file of partition keys
+    choices.py    which items go back, and how much of each
+    key_files.py  the files of keys
     deciding.py   what a rewind does with one item
     tables.py     what that depends on, read from the live table
     plans.py      the writes of a rewind, all of which are known before the first is sent

@@ -19,12 +19,12 @@ def add_rewind(commands: Any) -> None:
     """Add `quorate rewind` to the subcommands."""
     parser = commands.add_parser(
         "rewind",
-        help="put a live table, or some of its partition keys, back as it was at a time",
+        help="put a live table, some of its items or one attribute back as it was at a time",
         description="Undo all writes since a time, by ordinary conditional writes. The table needs point-in-time"
         " recovery. Without --yes, only show what would be done. An item that is written after the start is left"
         " alone, also when the same command is run again to go on.",
         epilog="Exit code 0: all items are as they were, or would be. 1: it failed; run it again to go on. 3: some"
-        " items are left alone, unproven, refused, or taken by time to live.",
+        " items are not put back, and the report names them.",
     )
     parser.set_defaults(run=_rewind)
     parser.add_argument("table", metavar="TABLE", help="the table's name")
@@ -58,6 +58,27 @@ def add_rewind(commands: Any) -> None:
             help="rewind only the items with the partition keys in this file, one on each line, or as"
             " `quorate sql --json` prints them",
         )
+    )
+    selecting(
+        parser.add_argument(
+            "--keys-from",
+            type=Path,
+            metavar="FILE",
+            help="rewind only the items whose keys are in this file: CSV with a header, or `quorate sql --json`",
+        )
+    )
+    selecting(
+        parser.add_argument(
+            "--attribute",
+            metavar="NAME",
+            help="put back only this top-level attribute, and neither create nor delete items",
+        )
+    )
+    add_consent(
+        parser,
+        "--undo",
+        "if the attribute has changed several times up to --until, undo the last change or all (default: none)",
+        choices=("last", "all"),
     )
     add_consent(parser, "--yes", "write; without it, nothing is changed")
     add_write_to_follower(parser)

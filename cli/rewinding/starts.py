@@ -60,7 +60,7 @@ class _Versioned(msgspec.Struct):
 
 
 class Starts:
-    """The starts of the rewinds of one table and one choice of partition keys.
+    """The starts of the rewinds of one table and one choice of keys and attribute.
 
     Its methods raise `CommandFailed`.
     """
@@ -70,10 +70,12 @@ class Starts:
         environment: Mapping[str, str],
         table_uuid: str,
         partition_keys: Sequence[AttributeValue],
+        narrowing: Sequence[str] = (),
     ) -> None:
         """Choose their folder: below `XDG_STATE_HOME`, or else `~/.local/state`."""
         home = environment.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
         keys = sorted(map(msgspec.json.encode, partition_keys))
+        keys += map(msgspec.json.encode, narrowing)
         name = sha256(b"\n".join([table_uuid.encode(), *keys])).hexdigest()[:32]
         self._folder = Path(home, "quorate", "rewinds", name)
 

@@ -307,6 +307,9 @@ class CsvParser:
         field = attributes[name]["S"]
         try:
             if field[0] == "'" and has_apostrophe(field):
+                if self._layout.strips_apostrophes:
+                    attributes[name], _ = normalise_value({kind: field[1:]})
+                    return
                 raise ValidationError(
                     f"The apostrophe of the key {shown(field)} may be there for a spreadsheet. Remove it, or "
                     "import DynamoDB JSON if it belongs to the key"

@@ -58,6 +58,7 @@ class Layout:
         header: The CSV column names; empty if each object begins with one.
         key_names: For CSV: the table's key attributes.
         key_types: For CSV: S, N or B for each key attribute of the table and its indexes.
+        strips_apostrophes: For CSV: whether a key loses an apostrophe for a spreadsheet, instead of being refused.
     """
 
     input_format: str
@@ -67,6 +68,7 @@ class Layout:
     header: tuple[str, ...] = ()
     key_names: tuple[str, ...] = ()
     key_types: Mapping[str, str] = field(default_factory=dict)
+    strips_apostrophes: bool = False
 
 
 class Record(NamedTuple):

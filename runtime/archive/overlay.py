@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from runtime.archive.attribute_changes import AttributeChanges
 from runtime.archive.dating import SuspectKey
 from runtime.archive.formats import Change
 from runtime.archive.sorted_runs import RECORD_OVERHEAD_BYTES, SortedRuns, key_of
@@ -35,6 +36,7 @@ class Changed(msgspec.Struct, array_like=True, gc=False):
         complete_us: The lowest of its `SuspectKey` records; None if it is not suspect.
         region: The first region that those name, or empty.
         gone: Without `old` and `new`, another body that it has had, if any. Only a body has the key attributes.
+        attribute: What the period's changes did to an attribute, if that is asked for.
     """
 
     key: bytes
@@ -46,6 +48,7 @@ class Changed(msgspec.Struct, array_like=True, gc=False):
     complete_us: int | None = None
     region: str = ""
     gone: bytes | None = None
+    attribute: AttributeChanges | None = None
 
     def take(self, later: "Changed") -> None:
         """Add what has come later about the same item."""
@@ -58,6 +61,8 @@ class Changed(msgspec.Struct, array_like=True, gc=False):
             if self.complete_us is None or later.complete_us < self.complete_us:
                 self.complete_us = later.complete_us
             self.region = self.region or later.region
+        if (changes := later.attribute) is not None:
+            self.attribute = changes if self.attribute is None else self.attribute.then(changes)
         self.gone = None if self.new or self.old else body
 
 
@@ -91,6 +96,10 @@ class Overlay:
     def add_suspects(self, suspects: Sequence[SuspectKey]) -> None:
         """Note the suspect keys of changes that were added."""
         self._add(Changed(key, complete_us=at_us, region=region) for key, at_us, region in suspects)
+
+    def add_attributes(self, versions: Iterable[tuple[bytes, AttributeChanges]]) -> None:
+        """Note, by key and in order, what changes that were added have of an attribute."""
+        self._add(Changed(key, attribute=each) for key, each in versions)
 
     def drop_suspects(self, needed_us: int) -> None:
         """Clear the items whose `SuspectKey` records all have at least this `complete_us`."""
@@ -126,6 +135,7 @@ class Overlay:
                 row.complete_us = None
             rows.append(row)
             size += len(row.old or b"") + len(row.new or b"")
+            size += 0 if row.attribute is None else row.attribute.size_bytes
             if len(rows) >= PAGE_ROWS_MAX or size >= PAGE_BYTES_MAX:
                 return rows, row.key
         return rows, upto
@@ -144,6 +154,7 @@ class Overlay:
 
 def _size(row: Changed) -> int:
     bodies = len(row.new or row.gone or b"") + len(row.old or b"")
+    bodies += 0 if row.attribute is None else row.attribute.size_bytes + RECORD_OVERHEAD_BYTES
     return len(row.key) + bodies + 2 * RECORD_OVERHEAD_BYTES
 
 

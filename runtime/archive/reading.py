@@ -8,13 +8,14 @@ it.
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.wire.archive_messages import Watermark
+from runtime.archive.attribute_changes import AttributeChanges
 from runtime.archive.chains import Chain, Slice
 from runtime.archive.dating import Dated, Dating, dated
 from runtime.archive.formats import (
@@ -43,10 +44,14 @@ _Change = TypeVar("_Change", Change, Dated)
 
 
 class ByStamps(NamedTuple):
-    """Asks for a period of stamps, which ends at `until_us`. See `Dating` for `present`."""
+    """Asks for a period of stamps, which ends at `until_us`. See `Dating` for `present`.
+
+    With an `attribute`, its changes are counted too.
+    """
 
     until_us: int
     present: Watermark | None
+    attribute: str = ""
 
 
 class Difference(NamedTuple):
@@ -59,6 +64,7 @@ class Difference(NamedTuple):
         time_us: The time of its last write.
         unproven: None if `old` is what the table held. Else a region that may know, or an empty name.
         any_body: If it is `unproven`, some body that it has had; None if this region has only seen its deletion.
+        attribute: What the period's writes, without `old`, have of `ByStamps.attribute`.
     """
 
     key: bytes
@@ -67,6 +73,7 @@ class Difference(NamedTuple):
     time_us: int
     unproven: str | None = None
     any_body: bytes | None = None
+    attribute: AttributeChanges | None = None
 
 
 class PlanReader:
@@ -121,7 +128,9 @@ class PlanReader:
                     body = row.new or old or row.gone or bodies.get(row.key)
                     found.append(Difference(key, old, row.new, row.time_us, row.region, body))
                 elif old is not None or row.new is not None:
-                    found.append(Difference(key, old, row.new, row.time_us))
+                    found.append(
+                        Difference(key, old, row.new, row.time_us, attribute=row.attribute)
+                    )
             if found:
                 yield found
 
@@ -172,18 +181,23 @@ class PlanReader:
     async def _dated_overlay(
         self, piece: Piece, after: bytes, since_us: int, by_stamps: ByStamps
     ) -> Overlay:
-        overlay, dating = Overlay(since_us), Dating(since_us, *by_stamps)
-
-        async def read(of: Slice) -> list[Dated]:
-            segment = await read_segment(self._store, of.key, of.name)
-            changes = await asyncio.to_thread(dated, segment)
-            dating.learn(each for _, each in segment.watermarks)
-            return changes[of.after - segment.after : of.upto - segment.after]
+        until_us, present, name = by_stamps
+        overlay, dating = Overlay(since_us), Dating(since_us, until_us, present)
+        read = partial(self._dated_slice, dating.learn)
 
         def add(changes: list[Dated]) -> None:
             written, suspects = dating.in_period(changes)
             overlay.add(written)
             overlay.add_suspects(suspects)
+            if name:
+                overlay.add_attributes(
+                    (
+                        each.key,
+                        AttributeChanges.of(name, each.body, is_foreign=each.region is not None),
+                    )
+                    for each in changes
+                    if since_us < each.stamp_us <= until_us
+                )
 
         def add_earlier(changes: list[Dated]) -> None:
             overlay.add_earlier(dating.earlier(changes))
@@ -244,9 +258,9 @@ class PlanReader:
         if slices:
             await asyncio.to_thread(add, await self._read(piece, slices, read, is_undo))
 
-    async def changes(self, piece: Piece, slices: list[Slice]) -> list[Change]:
+    async def changes(self, piece: Piece, slices: list[Slice]) -> list[Dated]:
         """Return all changes in some slices of a piece, in their order."""
-        return await self._read(piece, slices, self._slice, False)
+        return await self._read(piece, slices, partial(self._dated_slice, lambda _: None), False)
 
     async def _read(
         self,
@@ -273,6 +287,14 @@ class PlanReader:
     async def _slice(self, of: Slice) -> list[Change]:
         segment = await read_segment(self._store, of.key, of.name)
         return segment.changes[of.after - segment.after : of.upto - segment.after]
+
+    async def _dated_slice(
+        self, learn: Callable[[Iterable[Watermark]], None], of: Slice
+    ) -> list[Dated]:
+        segment = await read_segment(self._store, of.key, of.name)
+        changes = await asyncio.to_thread(dated, segment)
+        learn(each for _, each in segment.watermarks)
+        return changes[of.after - segment.after : of.upto - segment.after]
 
     async def _parts(self, piece: Piece) -> list[PartEntry]:
         try:

@@ -25,10 +25,14 @@ SLICES_MAX: Final = 20_000
 
 
 class Version(NamedTuple):
-    """An item after a write: its body, or None if the write deleted it, and the write's time."""
+    """An item after a write, with the write's time. `body` is None if it deleted the item.
+
+    It `is_foreign` if another region made it.
+    """
 
     body: bytes | None
     time_us: int
+    is_foreign: bool = False
 
 
 class Versions(NamedTuple):
@@ -78,9 +82,9 @@ async def read_versions(
         batch = [slices.pop() for _ in range(min(SEGMENTS_AT_ONCE, len(slices)))]
         read = await asyncio.gather(*(reader.changes(piece, [each]) for each in batch))
         for place, changes in enumerate(read, 1):
-            for changed, body, time_us in reversed(changes):
+            for changed, body, time_us, _, region, _ in reversed(changes):
                 if changed == key and time_us <= until_us:
-                    found.append(Version(body, time_us))
+                    found.append(Version(body, time_us, region is not None))
                     size += len(body or b"")
             cut_us = unread_us[len(slices) + len(batch) - place]
             is_full = len(found) >= PAGE_VERSIONS or size >= PAGE_BYTES or now() >= deadline

@@ -54,6 +54,7 @@ RUN_BY_OTHERS = {
     "moving.md#permissions": ["local/moving/test_follow_command.py"],
     "production.md": ["docs/test_tutorial.py"],
     "recovery.md": ["damage/test_manual.py"],
+    "rewinding.md#undo-only-the-bad-writes": ["local/rewinding/past/test_attributes.py"],
     "rewinding.md#undoing-a-mistake": ["cluster/backups/test_rewind_command.py"],
     "scaling.md#partitions-that-split": ["cluster/operating/test_partition_commands.py"],
     "strong-tables.md#strong-tables": ["local/strong_tables/test_manual.py"],

@@ -1,12 +1,14 @@
 """Versions of an item as text for a terminal, and as JSON. Pure."""
 
 import json
+import shlex
 from typing import Any, Final
 
 from cli.base.escaping import printable
 from cli.rewinding.history.differences import Difference
-from cli.rewinding.history.versions import Event, Version
+from cli.rewinding.history.versions import Cause, Event, Version
 from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.items import Item
 
 VALUE_LENGTH_MAX: Final = 100
 DIFFERENCES_MAX: Final = 50
@@ -17,17 +19,32 @@ _EVENTS: Final[dict[Event, str]] = {
     "changed": "changed",
     "unchanged": "written again, unchanged",
     "deleted": "deleted",
+    "erased": "erased",
     "after_gap": "{} after a gap in the archive, whose writes are unknown",
     "earliest": "{} at the start of the history",
+}
+_CAUSES: Final[dict[Cause | None, str]] = {
+    None: "",
+    "caller": " by a caller",
+    "expiry": " after its time to live had passed",
+    "caller_or_expiry": " by a caller or by time to live, whose setting has changed since",
+    "erasure": " by `quorate erase`, with any earlier versions",
+    "replication": " in another region",
 }
 
 
 def version_text(version: Version, *, is_full: bool) -> str:
     """Return the lines of a version: its time and event, then its differences."""
     event = _EVENTS[version.event].format("absent" if version.item is None else "present")
-    return "\n".join(
-        [f"{version.time}  {event}", *difference_lines(version.differences, is_full=is_full)]
-    )
+    head = f"{version.time}  {event}{_CAUSES[version.cause]}"
+    return "\n".join([head, *difference_lines(version.differences, is_full=is_full)])
+
+
+def audit_advice(table: str, key: Item) -> str:
+    """Return the line that says how to learn who the callers were."""
+    (text,) = next(iter(key.values())).values()
+    command = shlex.join(["quorate", "audit", "--table", table, "--changes", f"--contains={text}"])
+    return printable(f"To see who called, if --audit-items has this table: {command}")
 
 
 def difference_lines(found: list[Difference], *, is_full: bool) -> list[str]:

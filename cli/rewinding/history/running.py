@@ -21,7 +21,7 @@ from cli.client.replacing import replace_item
 from cli.client.staging import refuse_unmasked_past
 from cli.connecting.flags import find_admin
 from cli.rewinding.history.differences import differences
-from cli.rewinding.history.report import difference_lines, version_json, version_text
+from cli.rewinding.history.report import audit_advice, difference_lines, version_json, version_text
 from cli.rewinding.history.versions import (
     NoSuchVersion,
     check_listed,
@@ -108,8 +108,12 @@ class _Command:
                 out.write(f"{',' * (place > 0)}\n{json.dumps(version_json(version))}")
             out.write("\n]}\n")
         else:
+            has_caller = False
             for version in versions:
                 print(version_text(version, is_full=flags.full), file=out, flush=True)
+                has_caller |= version.cause in ("caller", "caller_or_expiry")
+            if has_caller:
+                print(audit_advice(flags.table, key), file=out)
         return INCOMPLETE if first.trouble else 0
 
     def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_ns: int, since_us: int) -> int:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -9,26 +10,62 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 from cli.base.times import TypedTime
 from cli.rewinding.history.differences import Difference, differences
 from datamodel.items.items import Item, decode_item
-from proto.admin_pb2 import ItemHistory, ItemVersion
+from datamodel.items.time_to_live import expired_range, expiry_of
+from proto.admin_pb2 import DeletionCauses, ItemHistory, ItemVersion
 
-Event: TypeAlias = Literal["created", "changed", "unchanged", "deleted", "after_gap", "earliest"]
+Event: TypeAlias = Literal[
+    "created", "changed", "unchanged", "deleted", "erased", "after_gap", "earliest"
+]
 """The last two are no writes: they show the item when the archive began anew, and at its earliest time."""
+Cause: TypeAlias = Literal["caller", "expiry", "caller_or_expiry", "erasure", "replication"]
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class Version(NamedTuple):
-    """An item from a time on; None if it was absent. `time` is the text that `--put-back` takes for it."""
+    """An item from a time on; None if it was absent. `time` is the text that `--put-back` takes for it.
+
+    `cause` is None if it is no write, or if the admin process is of 1.0.0rc2, which does not tell.
+    """
 
     time: str
     time_us: int
     event: Event
+    cause: Cause | None
     item: Item | None
     differences: list[Difference]
 
 
 class NoSuchVersion(Exception):
     """The history does not say what the item was at a time. The text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    version: ItemVersion
+    causes: DeletionCauses | None
+    is_erasure: bool = False
+
+    def cause(self, old: Item | None) -> Cause | None:
+        """Return why the item `old` became this version.
+
+        The archive does not mark an expiry. It is known by the item, whose time had passed.
+        """
+        version, causes = self.version, self.causes
+        if causes is None or version.begins_window:
+            return None
+        if self.is_erasure:
+            return "erasure"
+        passed = []
+        if old is not None and not version.item:
+            first_s, last_s = expired_range(version.time_us // 1_000_000)
+            passed = [name for name in old if first_s <= expiry_of(old, name) <= last_s]
+        is_setting_known = version.time_us >= causes.expiry_since_us
+        if is_setting_known and causes.expiry_attribute in passed:
+            return "expiry"
+        if version.is_foreign:
+            return "replication"
+        return "caller_or_expiry" if passed and not is_setting_known else "caller"
 
 
 def item_of(version: ItemVersion | None) -> Item | None:
@@ -38,23 +75,40 @@ def item_of(version: ItemVersion | None) -> Item | None:
 
 def described(pages: Iterable[ItemHistory]) -> Iterator[Version]:
     """Yield the versions, the newest first. Each waits for the one before it."""
-    stored = chain((each for page in pages for each in page.versions), [None])
+    entries = chain(_entries(pages), [None])
     newer_ns = 0
-    version = next(stored)
-    while version is not None:
-        before, time_ns = next(stored), _nanoseconds(version, newer_ns)
-        old, new = item_of(before), item_of(version)
+    entry = next(entries)
+    while entry is not None:
+        version, before = entry.version, next(entries)
+        time_ns = _nanoseconds(version, newer_ns)
+        old, new = item_of(before.version if before else None), item_of(version)
         found = differences(old, new)
         event: Event
         if version.begins_window:
             event = "earliest" if before is None else "after_gap"
+        elif entry.is_erasure:
+            event = "erased"
         elif (old is None) != (new is None):
             event = "deleted" if new is None else "created"
         else:
             event = "changed" if found else "unchanged"
-        yield Version(_text_of(time_ns, newer_ns), version.time_us, event, new, found)
+        yield Version(
+            _text_of(time_ns, newer_ns), version.time_us, event, entry.cause(old), new, found
+        )
         newer_ns = time_ns
-        version = before
+        entry = before
+
+
+def _entries(pages: Iterable[ItemHistory]) -> Iterator[_Entry]:
+    """Yield the versions, and the last erasure among them. That has hidden its own deletion with the rest."""
+    is_told = False
+    for page in pages:
+        causes = page.causes if page.HasField("causes") else None
+        for version in page.versions:
+            if not is_told and page.causes.erased_us >= version.time_us > 0:
+                is_told = True
+                yield _Entry(ItemVersion(time_us=page.causes.erased_us), causes, is_erasure=True)
+            yield _Entry(version, causes)
 
 
 def version_at(pages: Iterable[ItemHistory], at_ns: int) -> tuple[ItemVersion, ItemVersion]:

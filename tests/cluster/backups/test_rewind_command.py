@@ -170,6 +170,9 @@ def test_the_examples_of_the_manual(table):
     blocks = blocks_of(ROOT / "docs/run/rewinding.md")
     commands = [command for block in blocks for command in commands_of(block)]
     rewinds = [each for each in commands if each.startswith("quorate rewind")]
+    rewinds = [
+        each for each in rewinds if "--attribute" not in each
+    ]  # test_attributes.py runs that
     for command, texts in zip(rewinds, (SPOILED, BEFORE), strict=True):
         arguments = command.removeprefix("quorate rewind orders").replace(
             "2026-12-24T18:00:00Z", before

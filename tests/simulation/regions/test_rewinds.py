@@ -175,6 +175,28 @@ def test_until_counts_when_an_item_was_written_and_not_when_it_came():
     play(script)
 
 
+def test_an_attribute_goes_back_only_in_the_region_that_has_seen_all_its_changes():
+    def script(scene):
+        to_ms = scene.moment()
+        scene.wait(ROUNDS_S)
+        scene.write(scene.a, stays=2)
+        scene.cut("a", "b")
+        scene.write(scene.b, changed=2)  # a good write, which region a never gets
+        scene.write(scene.b, changed=3)
+        scene.settle()
+        flags = "--attribute", "v", "--until", f"{scene.moment() / 1000:.3f}", "--undo", "last"
+        scene.rewind(scene.a, to_ms, *flags, code=3, unproven=["changed"], changed=1)
+        scene.agree(items=scene.items | {"stays": 1})
+        scene.rewind(scene.b, to_ms, *flags, code=0, changed=1, back_already=1)
+        scene.agree(items=scene.items | {"stays": 1, "changed": 2})
+        listed = scene.terminals[scene.a].quorate("history", TABLE, '{"pk": "stays"}', "--limit=2")
+        assert [each["cause"] for each in listed.shown["versions"]] == ["caller"] * 2
+        listed = scene.terminals[scene.b].quorate("history", TABLE, '{"pk": "stays"}', "--limit=2")
+        assert [each["cause"] for each in listed.shown["versions"]] == ["replication"] * 2
+
+    play(script)
+
+
 def test_a_restored_region_keeps_what_its_repair_brought():
     def script(scene):
         images = images_of(scene.b)

@@ -4,6 +4,7 @@ from contextlib import closing
 
 from cli.backups.past import Change
 from cli.client.replacing import digest_or_absent
+from cli.rewinding.choices import Choice
 from cli.rewinding.deciding import Outcome, Rules
 from cli.rewinding.plans import Plan
 from cli.rewinding.report import Report
@@ -15,7 +16,7 @@ def test_no_key_item_or_digest_is_readable_in_the_plan():
     old, new = ({"pk": {"S": "secret-key"}, "v": {"S": f"secret-{each}"}} for each in "ab")
     change = Change(key=b"secret-key", old=encode_item(old), new=encode_item(new), time_us=1000)
     start = Start(typed_to="", typed_until=None, to_ms=0, until_ms=5, started_ms=9)
-    with closing(Plan(["pk"], Rules({}, "", 0), Report("t", is_dry_run=False))) as plan:
+    with closing(Plan(["pk"], Rules({}, "", 0), Report("t", is_dry_run=False), Choice())) as plan:
         plan.leave_alone_after(start, [change])
         plan.add(change)
         pages, write = plan._database.serialize(), plan.take()

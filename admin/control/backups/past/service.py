@@ -38,6 +38,7 @@ from datamodel.items.key_encoding import (
     key_of,
 )
 from proto import admin_pb2
+from runtime.archive.attribute_changes import AttributeChanges
 from runtime.archive.erasures import Erased
 from runtime.archive.ranges import KeyRanges
 from runtime.archive.reading import ByStamps, Difference
@@ -59,6 +60,8 @@ HISTORY_WAIT_S: Final = 8.0
 """How long a history waits for the latest writes: one round of another admin, within a browser's timeout."""
 TIME_MS_MAX: Final = 253_402_300_799_999
 """The end of the year 9999, the last time that a message can spell."""
+EXPIRY_ENDS_MS: Final = 60_000
+"""Items may expire for this long after time to live was switched off. Nothing records when they really stop."""
 
 T = TypeVar("T")
 
@@ -159,17 +162,18 @@ class PastReads:
             }
             ranges = KeyRanges(chosen) if chosen else None
             named = {start[KEYSPACE_SIZE:]: value for (start, _), value in chosen.items()}
-            by_stamps = ByStamps(until.at_us, watermark)
+            by_stamps = ByStamps(until.at_us, watermark, request.attribute)
             erased = await self._erased(table, since)
             reading = self._cuts.differences(
                 since, arrived, erased, request.after, ranges, by_stamps
             )
             async with aclosing(reading) as batches:
                 async for batch in batches:
-                    for page in _pages(
-                        batch, lambda each: len(each.old or b"") + len(each.new or b"")
-                    ):
-                        changes = [_change(table.key_schema, named, each) for each in page]
+                    for page in _pages(batch, _size):
+                        changes = [
+                            _change(table.key_schema, named, request.attribute, each)
+                            for each in page
+                        ]
                         yield admin_pb2.ItemChanges(changes=changes)
 
     async def item_history(
@@ -184,6 +188,7 @@ class PastReads:
                 replica_uuids=_replica_uuids(table),
                 is_global=table.replication is not None,
                 rules_version=table.rules_version,
+                causes=_causes(table),
             )
             until_us = request.until_us
             if not until_us:
@@ -219,7 +224,7 @@ class PastReads:
         erased = await self._erased(table, earliest)
         if reason := erased.why_unknown(attributes, page.until_us):
             raise withheld(reason)
-        erased_us = erased.until_us(attributes)
+        page.causes.erased_us = erased_us = erased.until_us(attributes)
         if from_us > window.earliest_us:
             until = Moment(page.table_id, page.until_us, window.folder)
             versions, from_us = await self._cuts.versions(
@@ -362,11 +367,25 @@ def _decoded(text: str) -> Any:
         raise ValidationError("a key is not JSON") from None
 
 
+def _size(of: Difference) -> int:
+    replaced = 0 if of.attribute is None else len(of.attribute.replaced)
+    return len(of.old or b"") + len(of.new or b"") + replaced
+
+
 def _change(
-    schema: KeySchema, named: Mapping[bytes, AttributeValue], of: Difference
+    schema: KeySchema, named: Mapping[bytes, AttributeValue], attribute: str, of: Difference
 ) -> admin_pb2.ItemChange:
     """Return the message for a change. `named` has the caller's partition keys, by the start of their keys."""
     change = admin_pb2.ItemChange(key=of.key, old=of.old, new=of.new, time_us=of.time_us)
+    if attribute:
+        # An erasure has taken the writes' values along with the old item.
+        written = of.attribute or AttributeChanges.of(attribute, of.new)
+        found = AttributeChanges.of(attribute, of.old).then(written)
+        change.attribute.CopyFrom(
+            admin_pb2.AttributeChanges(
+                count=found.count, replaced=found.replaced, is_foreign=found.is_foreign
+            )
+        )
     if of.unproven is not None:
         # A caller that does not know these fields finds nothing to undo.
         change.old, change.region = change.new, of.unproven
@@ -386,7 +405,19 @@ def _shown(version: Version, *, begins_window: bool = False) -> admin_pb2.ItemVe
         item=body.decode() if body else "",
         digest=digest_of_item(decode_item(body)) if body else "",
         begins_window=begins_window,
+        is_foreign=version.is_foreign,
     )
+
+
+def _causes(table: TableDescription) -> admin_pb2.DeletionCauses:
+    if (setting := table.time_to_live) is None:
+        return admin_pb2.DeletionCauses()
+    if setting.is_enabled:
+        return admin_pb2.DeletionCauses(
+            expiry_attribute=setting.attribute, expiry_since_us=setting.changed_ms * 1000
+        )
+    off_ms = TIME_MS_MAX if setting.is_changing else setting.changed_ms + EXPIRY_ENDS_MS
+    return admin_pb2.DeletionCauses(expiry_since_us=off_ms * 1000)
 
 
 def _described(table: TableDescription, erasures: int) -> admin_pb2.PastTable:

@@ -43,24 +43,25 @@ def test_every_version_is_listed_with_what_differs(served):
     ran = served.quorate("history", table, TYPED)
     assert (ran.code, ran.err) == (0, "")
     assert re.sub(r"(?m)^\S+Z  ", "TIME  ", ran.out).splitlines() == [
-        "TIME  deleted",
+        "TIME  deleted by a caller",
         '    - "a.b": true',
         '    - address: {"city": "\\u001b[2JBergen", "lines": ["one", 2]}',
         '    - pk: "a"',
         '    - tags: <<"y", "z">>',
-        "TIME  changed",
+        "TIME  changed by a caller",
         '    + "a.b": true',
         '    ~ address.city: "Oslo" -> "\\u001b[2JBergen"',
         "    + address.lines[1]: 2",
         "    - n: 12345678901234567890123456789012345678",
         '    - tags: members <<"x">>',
         '    + tags: members <<"z">>',
-        "TIME  created",
+        "TIME  created by a caller",
         '    + address: {"city": "Oslo", "lines": ["one"]}',
         "    + n: 12345678901234567890123456789012345678",
         '    + pk: "a"',
         '    + tags: <<"x", "y">>',
         "TIME  absent at the start of the history",
+        f"To see who called, if --audit-items has this table: quorate audit --table {table} --changes --contains=a",
     ]
     versions = served.versions(table, json.dumps(KEY))
     assert [each["item"] for each in versions] == [None, SECOND, FIRST, None]

@@ -13,7 +13,7 @@ from cli.rewinding.history.versions import (
     nanoseconds_of,
     version_at,
 )
-from proto.admin_pb2 import ItemHistory, ItemVersion
+from proto.admin_pb2 import DeletionCauses, ItemHistory, ItemVersion
 
 
 def numbers(*values):
@@ -93,3 +93,25 @@ def test_versions_that_share_a_microsecond_have_times_of_their_own():
     assert shown[2] == "1970-01-01T00:00:00.079999999Z"
     found = [version_at(pages, nanoseconds_of(each, read_time(each, 0)))[1] for each in shown]
     assert found == [page.versions[0] for page in pages]
+
+
+@pytest.mark.parametrize(
+    ("expires_s", "causes", "is_foreign", "cause"),
+    [
+        (100, DeletionCauses(expiry_attribute="v"), False, "expiry"),
+        (101, DeletionCauses(expiry_attribute="v"), False, "caller"),
+        (100, DeletionCauses(expiry_attribute="v"), True, "expiry"),
+        (101, DeletionCauses(expiry_attribute="v"), True, "replication"),
+        (100, DeletionCauses(expiry_attribute="other"), False, "caller"),
+        (100, DeletionCauses(), False, "caller"),
+        (100, DeletionCauses(expiry_since_us=100_000_000), False, "caller"),
+        (100, DeletionCauses(expiry_since_us=100_000_001), False, "caller_or_expiry"),
+        (101, DeletionCauses(expiry_since_us=100_000_001), False, "caller"),
+        (100, None, False, None),  # an admin of 1.0.0rc2
+    ],
+)
+def test_the_cause_of_a_deletion(expires_s, causes, is_foreign, cause):
+    deletion = ItemVersion(time_us=100_000_000, is_foreign=is_foreign)
+    versions = [deletion, version(1, expires_s, begins_window=True)]
+    pages = [ItemHistory(versions=[each], causes=causes) for each in versions]
+    assert [each.cause for each in described(pages)] == [cause, None]
