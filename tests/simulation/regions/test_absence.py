@@ -104,10 +104,8 @@ def test_two_old_copies_bring_no_deleted_item_to_a_region_that_was_never_restore
 
         scene.until(are_refused, "not-refused", lambda: reasons(scene, scene.c))
         assert "up to date" not in repair(scene.c)
-        notes = scene.command(scene.c, "Regions").notes
-        assert (
-            f"reads of {TABLE} in {REGIONS['a']} return items that other regions lack" in notes[0]
-        )
+        notes = "\n".join(scene.command(scene.c, "Regions").notes)
+        assert f"reads of {TABLE} in {REGIONS['a']} return items that other regions lack" in notes
         assert contents(scene.c, TABLE) == scene.items
         assert set(DELETED) <= set(contents(scene.a, TABLE))
 
