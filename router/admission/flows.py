@@ -59,7 +59,7 @@ TURN_SHARE: Final = 0.25
 would travel and return together, so that the router and the storage nodes would work in turns."""
 FLOWS_KEPT: Final = 4096
 """The number of flows from which idle ones are forgotten."""
-_IDLE_CAUSES: Final = frozenset((Cause.BACKOFF, Cause.CATALOG, Cause.CONFLICT))
+_IDLE_CAUSES: Final = frozenset((Cause.BACKOFF, Cause.FULL_DISKS, Cause.CATALOG, Cause.CONFLICT))
 
 
 class Admitted(Protocol):

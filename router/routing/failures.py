@@ -13,6 +13,7 @@ from datamodel.errors import (
     error_for_code,
 )
 from proto.wire.answer_sizes import TooLarge
+from proto.wire.full_disks import CLIENT_MESSAGE, is_for_full_disks
 from proto.wire.messages import Answer, OutcomeUnknown, Refused, Unavailable, Write, WrongPartition
 from proto.wire.overload import is_busy
 from router.routing.partition_map import TableEntry
@@ -75,5 +76,7 @@ def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None
 
 
 def not_executed(*answers: Answer | None) -> DynamoDBError:
-    """Return the error for a request that was certainly not executed: throttling if a partition was busy."""
+    """Return the error for a request that was certainly not executed: for full disks, or for a busy partition."""
+    if any(map(is_for_full_disks, answers)):
+        return ServiceUnavailableError(CLIENT_MESSAGE)
     return OverloadError() if any(map(is_busy, answers)) else ServiceUnavailableError()

@@ -70,7 +70,6 @@ from runtime.cluster.pending_request import (
     PendingRequest,
     WrappedRequest,
     WrongPartitionInDoubt,
-    outcome_of,
 )
 from runtime.cluster.routing import cut_off
 from runtime.cluster.routing.forwarding import ForwardedLink, ForwardedLinks
@@ -570,7 +569,7 @@ class ClusterClient:
         if call.request.id != message.id:  # an abandoned attempt: its successor is under way
             self._in_flight.forget_attempt(call, message.id)
             return
-        call.note_outcome(outcome_of(message), self.now())
+        call.note_failure(message, self.now())
         group = self._groups.get(call.request.group)
         match message:
             case WrongPartition():

@@ -11,6 +11,7 @@ from proto.wire.archive_messages import ArchiveReport
 from proto.wire.copy_messages import CopyReport
 from proto.wire.erasure_messages import ErasurePage
 from proto.wire.feed_messages import FeedAt, FeedDescription, FeedPage
+from proto.wire.full_disks import is_for_full_disks
 from proto.wire.messages import (
     Behind,
     Message,
@@ -74,6 +75,7 @@ class PendingRequest(msgspec.Struct, eq=False):
     was_overdue: bool = False  # the current attempt
     uncertain: bool = False  # an abandoned attempt may have been executed
     is_forgotten: bool = False  # one was executed, and the group has forgotten its result
+    has_met_full_disks: bool = False  # in the last answer that refused it
     old_ids: list[int] | None = None
     behind_since: float | None = None  # when the first replica was not up to date enough for it
     is_waived: bool = False  # it now accepts an older state
@@ -90,10 +92,11 @@ class PendingRequest(msgspec.Struct, eq=False):
 
     def note_backoff(self, now: float) -> None:
         """Note in the timeline that the request backs off."""
-        if self.wait is not None and self.wait.cause is Cause.BACKOFF:
+        cause = Cause.FULL_DISKS if self.has_met_full_disks else Cause.BACKOFF
+        if self.wait is not None and self.wait.cause is cause:
             self.wait.ended = inf
         else:
-            self._begin_wait(Cause.BACKOFF, now)
+            self._begin_wait(cause, now)
 
     def note_late(self) -> None:
         """Give an attempt that was sent on the fast path its wait. Only the tick of its sending is known."""
@@ -106,6 +109,12 @@ class PendingRequest(msgspec.Struct, eq=False):
         if self.wait is not None and self.wait.ended == inf:
             self.wait.ended, self.wait.outcome = now, outcome
 
+    def note_failure(self, answer: Message, now: float) -> None:
+        """Note a transient failure of the attempt. Nodes give only fixed texts as reasons for `Unavailable`."""
+        self.has_met_full_disks = is_for_full_disks(answer)
+        reason = f": {answer.reason}" if isinstance(answer, Unavailable) else ""
+        self.note_outcome(type(answer).__name__ + reason, now)
+
     def _begin_wait(self, cause: Cause, now: float, address: str = "") -> None:
         if self.timeline is None:
             return
@@ -113,13 +122,6 @@ class PendingRequest(msgspec.Struct, eq=False):
             self.wait.ended = min(self.wait.ended, now)
         self.wait = Wait(cause, now, inf, self.request.group, address)
         self.timeline.append(self.wait)
-
-
-def outcome_of(answer: Message) -> str:
-    """Describe a transient failure for a timeline. Nodes give only fixed texts as reasons for `Unavailable`."""
-    if isinstance(answer, Unavailable):
-        return f"Unavailable: {answer.reason}"
-    return type(answer).__name__
 
 
 class WrappedRequest(PendingRequest, kw_only=True):

@@ -29,6 +29,8 @@ class Cause(StrEnum):
     """A large request is decoded in steps."""
     NODE = "node"
     """A storage node has an attempt, and has not answered."""
+    FULL_DISKS = "full-disks"
+    """As `BACKOFF`, for a write that a partition has refused for lack of disk space."""
     BACKOFF = "backoff"
     """The pause before another attempt. It also takes all further attempts of a request that needs many."""
     CONFLICT = "conflict"

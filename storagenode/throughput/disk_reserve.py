@@ -17,6 +17,7 @@ from typing import Final, Protocol
 
 from datamodel.errors import ServiceUnavailableError
 from proto import control_pb2
+from proto.wire.full_disks import CLIENT_MESSAGE, DISKS_FULL, takes_data
 from proto.wire.group_messages import DiskFull
 from proto.wire.link import Link
 from proto.wire.messages import CHECK, DELETE, Hello, Message, Refused, Unavailable, Write
@@ -41,9 +42,6 @@ BELIEVED_S: Final = 3.0
 """How long they believe it."""
 REFUSED_FOR_S: Final = 600.0
 """For how long a node reports a snapshot that it had no room for. Its partition may have shrunk by then."""
-FULL: Final = (
-    "The disks of the storage nodes are full. Delete tables or items, or enlarge the disks."
-)
 
 _CATALOG_GROUP: Final = 0
 
@@ -177,18 +175,20 @@ class DiskReserve:
             if not self.is_exhausted:
                 return False
             replica.status.group.transfer_leadership()
+            link.send(Unavailable(request.id, "the leader's disk is full"))  # the next one has space
         elif _is_clients_first(link, request):
-            link.send(Refused(request.id, ServiceUnavailableError.code, FULL))
-            return True
-        link.send(Unavailable(request.id, "the disk is full"))  # its sender tries again
+            link.send(Refused(request.id, ServiceUnavailableError.code, CLIENT_MESSAGE))
+        else:
+            # Only the sender knows whether an earlier copy may be executed, and whether a client waits.
+            link.send(Unavailable(request.id, DISKS_FULL))
         return True
 
     def _takes_data(self, configuration: Configuration) -> bool:
-        """Whether no voter of a group is full, or a majority has space and can be reached."""
         voters = [each.node_id for each in configuration.members if not each.is_learner]
-        roomy = [each for each in voters if not self._is_node_full(each)]
-        usable = sum(each == self._node_id or bool(self._peers.reachable(each)) for each in roomy)
-        return len(roomy) == len(voters) or 2 * usable > len(voters)
+        return takes_data(voters, self._is_node_full, self._is_reachable)
+
+    def _is_reachable(self, node_id: str) -> bool:
+        return node_id == self._node_id or bool(self._peers.reachable(node_id))
 
     def filtered(self, node_id: str, batch: bytes, groups: Iterable[Group]) -> bytes:
         """Return what an exhausted node takes of another one's Raft batch.

@@ -10,6 +10,7 @@ Repeats after a redirect, a lost link or a node's silence are never decided here
 from collections.abc import Callable
 from typing import Final
 
+from proto.wire.full_disks import DISKS_FULL
 from proto.wire.messages import Get, GetEach, Query, Write
 from proto.wire.overload import BUSY, BUSY_OR_FAULTY
 from proto.wire.transaction_messages import GetTogether
@@ -63,13 +64,14 @@ class Retries:
         return self._withdraw(call)
 
     def is_final(self, call: PendingRequest, reason: str) -> bool:
-        """Whether an `Unavailable` ends a request, so that its client is throttled.
+        """Whether an `Unavailable` ends a request, so that its client is throttled or told of full disks.
 
         Only a client's request has a timeline. The cluster's own callers back off and go on. So does a write of
-        which an earlier copy may be executed, because throttling promises that nothing was done.
+        which an earlier copy may be executed, because both errors promise that nothing was done.
         """
         request = call.request
-        if reason not in BUSY or call.timeline is None or not _is_limited(call):
+        is_refusal = reason == DISKS_FULL or (reason in BUSY and _is_limited(call))
+        if not is_refusal or call.timeline is None:
             return False
         if isinstance(request, Write) and (call.uncertain or request.is_repeated):
             return False

@@ -12,6 +12,7 @@ const CAUSES = {
   memory: "Memory budget",
   decoding: "Decoding",
   node: "Storage node",
+  "full-disks": "Full disks",
   backoff: "Back-off",
   conflict: "Conflict",
   other: "Other work",
