@@ -47,7 +47,7 @@ from admin.control.regions.survey import ReplicaSurvey
 from admin.control.scrubs.indexes import scrub_indexes
 from admin.control.scrubs.replicas import scrub_partitions
 from admin.control.splits.orders import UnknownPartition, order_splits
-from admin.control.status.cluster_status import cluster_status
+from admin.control.status.cluster_status import answering_zones, cluster_status
 from admin.control.status.hot_partitions import hot_partitions
 from admin.control.store_identity.replacing import StoreReplacement
 from admin.control.strong_tables.replacing import replace_region
@@ -168,7 +168,10 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
             fetch_statuses(self._nodes, view.current_nodes(), afresh=True),
             fetch_backfills(self._client, view, request.table_name, with_ended=True),
         )
-        status = await self._status(view, reports, request.table_name, backfills)
+        stretch = await fetch_stretch_state(
+            view, self._stretch, self._region, answering_zones(view, reports)
+        )
+        status = await self._status(view, reports, request.table_name, backfills, stretch)
         status.store_trouble = noted_store(view).trouble
         status.troubled_archives.extend(troubled_archives(view, self._now_ms()))
         status.failed_verifications.extend(failed_verifications(view)[:STATUS_FAILURES_MAX])
@@ -181,9 +184,6 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         status.region_notes.extend(
             restore_notes(view.settings, status.cluster_id, self._region, status.verdicts)
         )
-        zones = {node.az for node in status.nodes if node.is_reachable}
-        if stretch := await fetch_stretch_state(view, self._stretch, self._region, zones):
-            status.stretch.CopyFrom(stretch)
         if self.access is not None:
             status.access.CopyFrom(self.access.keeper.state())
         if self.encryption is not None:
@@ -196,6 +196,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         reports: Mapping[str, control_pb2.NodeStatusResponse | str],
         table_name: str,
         backfills: Mapping[tuple[int, int], Backfill],
+        stretch: admin_pb2.StretchState | None = None,
     ) -> admin_pb2.ClusterStatusResponse:
         status_of = partial(
             cluster_status,
@@ -210,6 +211,8 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
             backfills=backfills,
             domain=self._domain,
             preferred_zone=self._preferred_zone,
+            triggers=self.triggers.states() if reports else (),
+            stretch=stretch,
         )
         return await over_all_partitions(view, status_of)
 

@@ -30,6 +30,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.backup_hold import with_backup_hold
+from runtime.process.heartbeats import Heartbeats
 from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of
 from runtime.process.lifetime import Lifetime
 from runtime.process.logging_setup import log_to_person, print_whole
@@ -163,6 +164,7 @@ async def _serve(flags: argparse.Namespace) -> None:
         return admin.is_ready and not stop.is_set()
 
     port = await admin.start()
+    heartbeats = Heartbeats(admin.direct_links, is_ready, platform.now)
     observed = await serve_metrics(
         *parse_listen(flags.metrics_listen), is_ready, cluster_id=admin.cluster_id
     )
@@ -181,6 +183,8 @@ async def _serve(flags: argparse.Namespace) -> None:
     stopping.cancel()
     failure = working.exception() if working.done() and not working.cancelled() else None
     log.info("admin stops")
+    if failure is None:
+        heartbeats.leave()
     working.cancel()
     await asyncio.gather(working, return_exceptions=True)
     await admin.stop()

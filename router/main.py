@@ -32,6 +32,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.backup_hold import with_backup_hold
+from runtime.process.heartbeats import Heartbeats
 from runtime.process.lifetime import Lifetime
 from runtime.process.limits import memory_limit
 from runtime.process.listening import inherited_socket
@@ -196,6 +197,7 @@ async def _serve(flags: argparse.Namespace) -> None:
         *parse_listen(flags.metrics_listen), is_ready, cluster_id=lambda: router.client.cluster_id
     )
     router.start()
+    heartbeats = Heartbeats(router.client.direct_links, is_ready, platform.now)
     starting = [loop.create_task(router.catalog.ready()), loop.create_task(stop.wait())]
     await asyncio.wait(starting, timeout=START_WAIT_S, return_when=asyncio.FIRST_COMPLETED)
     for task in starting:
@@ -224,6 +226,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     system.set_serving(True)
     await stop.wait()
     log.info("router stops")
+    heartbeats.leave()
     await endpoints.stop(STOP_GRACE_S, router.refuse_waiting)
     observed.close()
     await router.stop()

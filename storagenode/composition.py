@@ -67,6 +67,7 @@ from storagenode.serving.control_service import ControlService
 from storagenode.serving.inspections import Inspections
 from storagenode.serving.recovery_service import RecoveryService
 from storagenode.serving.requests import Requests
+from storagenode.serving.roster import Roster
 from storagenode.serving.splitting import Splitter
 from storagenode.throughput.partition_limits import PartitionLimits
 from storagenode.workers.time_travel import TimeTravel
@@ -173,6 +174,7 @@ class StorageNode:
             for kind, handler in feature.handlers().items()
         }
         on_inspect = core.platform.on_inspect
+        self._roster = Roster(core.platform.now)
         requests = Requests(
             core.node,
             core.host,
@@ -182,7 +184,7 @@ class StorageNode:
             self._forwarding,
             self._encryption.master_key_id,
             handlers,
-            None if on_inspect is None else Inspections(core.peers, on_inspect),
+            None if on_inspect is None else Inspections(core.peers, on_inspect, self._roster),
             on_health=self.health.receive,
         )
         core.taps.connect(core.node.replicas, requests)
@@ -327,6 +329,7 @@ class StorageNode:
             self._awaits_vectors,
             health=self.health,
             progress=self._work.report,
+            roster=None if core.platform.on_inspect is None else self._roster,
         )
         control_pb2_grpc.add_StorageControlServicer_to_server(  # type: ignore[no-untyped-call]
             OwnClusterOnly(service, core.cluster_id, run), self._grpc

@@ -139,6 +139,10 @@ class TriggersFeature(Feature):
         """Whether there has been a function or a trigger."""
         return self._worker is not None
 
+    def states(self) -> list[admin_pb2.Trigger]:
+        """Describe all triggers, for the verdict on health."""
+        return describe_triggers(self._context)
+
     def problems(self) -> list[str]:
         """Return what holds triggers up, other than failures of functions, waits, and the ends of streams."""
         held_up = (

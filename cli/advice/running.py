@@ -182,7 +182,7 @@ def _nodes(nodes: Sequence[admin_pb2.NodeHeadroom]) -> str:
             duration(node.full_in_s) if node.HasField("full_in_s") else full,
         ]
 
-    return render_table(["NODE", "HEADROOM", "DATA", "FREE", "DISK FULL IN"], list(map(row, nodes)))
+    return render_table(["NODE", "IDLE CPU", "DATA", "FREE", "DISK FULL IN"], list(map(row, nodes)))
 
 
 def _sum(value: float, cost: admin_pb2.Cost, currency: str) -> str:

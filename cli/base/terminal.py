@@ -19,7 +19,7 @@ _NUMERIC = frozenset(
         "GROUP",
     }
     | {"TERM", "COMMIT", "APPLIED", "LAG", "EPOCH", "REPLICA", "READS/S", "WRITES/S", "SHARE"}
-    | {"MS", "AT MS", "ATTEMPTS"}
+    | {"MS", "AT MS", "ATTEMPTS", "CPU"}
     | {"TABLES", "READ UNITS", "WRITE UNITS", "RCU-HOURS", "WCU-HOURS", "MEAN BYTES"}
 )
 

@@ -7,7 +7,8 @@ import grpc
 
 from admin.control.placing.order_names import LEFT
 from cli.connecting.connection import AdminTarget, admin_stub
-from cli.operating.status import fetch_status, order_state
+from cli.operating.process_table import order_state
+from cli.operating.status import fetch_status
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 15.0

@@ -52,8 +52,9 @@ def add_status(commands: Commands) -> None:
     """Add `quorate status` to the subcommands."""
     status = commands.add_parser(
         "status",
-        help="show nodes, tables, partitions and replicas",
-        description="Show nodes, tables, partitions and each replica's zone, role, term and lag.",
+        help="say whether the cluster is healthy, and show its processes and tables",
+        description="Say whether reads, writes and triggers are served, and if not, why. Show processes and tables."
+        " Exit code 0: healthy. 3: not healthy. 1: no admin answers.",
     )
     status.set_defaults(run=_status)
     add_asked(status)
@@ -289,6 +290,9 @@ def add_partitions(commands: Commands) -> None:
             default="",
             help="show only this table's partitions",
         )
+    partitions.add_argument(
+        "--replicas", action="store_true", help="show each replica's node, role, term and lag"
+    )
     top.add_argument("--once", action="store_true", help="show the list once, and exit")
     top.add_argument(
         "--interval",
@@ -370,7 +374,9 @@ def _partitions(flags: argparse.Namespace) -> int:
 
     return run_at_admin(
         flags,
-        lambda admin: show_partitions(admin, flags.table, as_json=flags.json, out=sys.stdout),
+        lambda admin: show_partitions(
+            admin, flags.table, as_json=flags.json, out=sys.stdout, by_replica=flags.replicas
+        ),
     )
 
 

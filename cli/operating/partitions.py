@@ -13,6 +13,7 @@ from cli.connecting.connection import AdminTarget, admin_stub
 from cli.operating.status import TIMEOUT_S, fetch_status, owner_name
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto import admin_pb2
+from raft.group import GENERATION_SHIFT
 from runtime.process.channels import LARGE_ANSWERS
 
 POLL_S: Final = 0.5
@@ -24,6 +25,9 @@ HOT_SHARE: Final = 0.05
 """Minimum share of the load for a key to be shown."""
 CLEAR: Final = "\x1b[H\x1b[2J"
 
+_TERM_IN_GENERATION: Final = (1 << GENERATION_SHIFT) - 1
+"""Mask for the lower half of a term, which counts elections. The upper half is the group generation."""
+_SHORT_NAME: Final = (1 << 24) - 1
 _REFUSALS: Final = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION)
 
 Answer = TypeVar("Answer")
@@ -60,8 +64,10 @@ def _status(admin: AdminTarget, table_name: str = "") -> admin_pb2.ClusterStatus
 # --- partitions and jobs ---
 
 
-def show_partitions(admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO) -> None:
-    """Print the partitions of a table with its global indexes, or all (no name).
+def show_partitions(
+    admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO, by_replica: bool = False
+) -> None:
+    """Print the partitions of a table with its global indexes, or all (no name); with `by_replica`, their replicas.
 
     Raises:
         Failed: There is no such table, or no answer.
@@ -75,6 +81,9 @@ def show_partitions(admin: AdminTarget, table_name: str, *, as_json: bool, out: 
         raise Failed(f"there is no table {table_name}")
     if as_json:
         print(json.dumps([plain(each) for each in status.partitions], indent=2), file=out)
+        return
+    if by_replica:
+        print(render_replica_states(status.partitions), file=out)
         return
     head = ["GROUP", "TABLE", "HASHES", "ITEMS", "BYTES", "READS/S", "WRITES/S", "LEADER"]
     rows = [
@@ -93,6 +102,29 @@ def show_partitions(admin: AdminTarget, table_name: str, *, as_json: bool, out: 
         for each in status.partitions
     ]
     print(render_table([*head, "OTHERS", ""], rows), file=out)
+
+
+def render_replica_states(partitions: Iterable[admin_pb2.PartitionState]) -> str:
+    """Format each replica's place, and its state in Raft."""
+    rows = [
+        [
+            str(partition.group),
+            owner_name(partition),
+            str(replica.replica_id),
+            replica.node_name or replica.node_id,
+            replica.az,
+            replica.role,
+            str(replica.term & _TERM_IN_GENERATION),
+            str(replica.commit_index),
+            str(replica.applied_index),
+            "?" if replica.lag_entries < 0 else str(replica.lag_entries),
+            f"{partition.shared_group & _SHORT_NAME:06x}" if partition.shared_group else "",
+        ]
+        for partition in partitions
+        for replica in partition.replicas
+    ]
+    head = ["GROUP", "TABLE", "REPLICA", "NODE", "ZONE", "ROLE", "TERM", "COMMIT", "APPLIED"]
+    return render_table([*head, "LAG", "SHARED"], rows)
 
 
 def _hashes(partition: admin_pb2.PartitionState) -> str:

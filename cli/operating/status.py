@@ -7,31 +7,29 @@ from typing import Any, TextIO
 
 import grpc
 
-from admin.control.placing.order_names import DECOMMISSION, LEFT
 from admin.control.regions.verdicts import OUT_OF_SERVICE
 from admin.control.regions.wording import show_proof, show_state, worst_first
+from admin.control.status.problem_wording import explanation, next_step
 from admin.control.status.work_wording import show_work
 from catalog.access_rows import MEANINGS
 from catalog.cluster_backups.wording import some
 from cli.backups.listing import describe_failure, describe_trouble
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
-from cli.up.cluster_file import DEAD, ClusterFile
+from cli.operating.process_table import render_processes
+from cli.up.cluster_file import ClusterFile
 from datamodel.plurals import counted
 from proto import admin_pb2
-from raft.group import GENERATION_SHIFT
+from proto.wire.releases import PREVIOUS_RELEASE, RELEASE
 from runtime.process.channels import LARGE_ANSWERS
 from runtime.settings.general import DELETION_PAUSE
-
-_TERM_IN_GENERATION = (1 << GENERATION_SHIFT) - 1
-"""Mask for the lower half of a term, which counts elections. The upper half is the group generation."""
-_SHORT_NAME = (1 << 24) - 1
 
 TIMEOUT_S = 60.0
 """The status of 100,000 partitions takes an admin some 15 s. A dead admin is noticed sooner, by its connection."""
 OLD_TRANSACTION_MS = 1000
 """Age from which a transaction that is not finished everywhere is shown."""
 REPLICAS_SHOWN_MAX = 50
+EXIT_NOT_HEALTHY = 3
 
 
 def fetch_status(
@@ -52,7 +50,7 @@ def fetch_status(
 def show_status(
     admin: AdminTarget, cluster: ClusterFile | None, *, as_json: bool, out: TextIO, err: TextIO
 ) -> int:
-    """Print the status; returns the exit code: 0, or 1 when the admin process does not answer."""
+    """Print the status; returns the exit code: 0 only if the cluster is healthy, 1 if no admin answers."""
     try:
         status = fetch_status(admin, asks_regions=True)
     except grpc.RpcError as error:
@@ -63,7 +61,7 @@ def show_status(
         print(json.dumps(status_as_dict(status, cluster), indent=2), file=out)
     else:
         out.write(render_status(status, cluster))
-    return 0
+    return 0 if status.is_healthy else EXIT_NOT_HEALTHY
 
 
 def status_as_dict(
@@ -72,12 +70,20 @@ def status_as_dict(
     """Return the status for JSON output: every partition inside its table, and the catalog's own apart.
 
     Members have the names of `proto/admin.proto`; bytes are hexadecimal text. A replica's `lag` is None when
-    it is not known, and so are `group` and `seconds_left` of a piece of work.
+    it is not known, and so are `group` and `seconds_left` of a piece of work, and `busy` and `free_bytes` of a
+    process. An admin of 1.0.0rc2 gives no `health`.
     """
     result = plain(status)
     for shown, work in zip(result["work"], status.work, strict=True):
         shown["group"] = work.group if work.HasField("group") else None
         shown["seconds_left"] = work.seconds_left if work.HasField("seconds_left") else None
+    if status.HasField("health"):
+        for shown, process in zip(
+            result["health"]["processes"], status.health.processes, strict=True
+        ):
+            shown |= {name: None for name in ("busy", "free_bytes") if not process.HasField(name)}
+    else:
+        result["health"] = None
     of_table: dict[tuple[int, str], list[dict[str, Any]]] = {}
     for partition in result.pop("partitions"):
         for replica in partition["replicas"]:
@@ -111,14 +117,8 @@ def render_status(
     status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None = None
 ) -> str:
     """Format the status as tables. A small cluster fits on one screen."""
-    blocks = ["\n".join(_headlines(status, cluster))]
-    if cluster is not None:
-        rows = [
-            [p.name, p.role, p.az, "dead" if p.state == DEAD else str(p.pid), p.address]
-            for p in cluster.processes
-        ]
-        blocks.append(render_table(["PROCESS", "ROLE", "ZONE", "PID", "ADDRESS"], rows))
-    blocks.append(_render_nodes(status.nodes))
+    blocks = ["\n".join(_verdict(status)), "\n".join(_notes(status, cluster))]
+    blocks.append(render_processes(status, cluster))
     # A region's strong tables have their partitions elsewhere, and would look empty in this list.
     remote = {table.name for table in status.stretch.tables if table.is_remote}
     own_tables = [table for table in status.tables if table.name not in remote]
@@ -148,21 +148,7 @@ def render_status(
         blocks.append(render_table([*head, "BACKFILL"], indexes))
     if status.streams:
         head = ["STREAM", "TABLE", "VIEW", "STATUS"]
-        blocks.append(render_table(head, list(_stream_rows(status.streams))))
-    head = [
-        "GROUP",
-        "TABLE",
-        "REPLICA",
-        "NODE",
-        "ZONE",
-        "ROLE",
-        "TERM",
-        "COMMIT",
-        "APPLIED",
-        "LAG",
-        "SHARED",
-    ]
-    blocks.append(render_table(head, list(_replica_rows(status.partitions))))
+        blocks.append(render_table(head, list(_stream_rows(status))))
     waiting = [
         [
             str(p.group),
@@ -182,7 +168,7 @@ def render_status(
         blocks.append(render_table(["JOB", "KIND", "STEP", "TABLE", "PROGRESS"], jobs))
     if status.work:
         blocks.append(render_work(status.work))
-    return "\n\n".join(blocks) + "\n"
+    return "\n\n".join(filter(None, blocks)) + "\n"
 
 
 def render_verdicts(verdicts: Iterable[admin_pb2.ReplicaVerdict]) -> str:
@@ -205,26 +191,22 @@ def render_work(work: Iterable[admin_pb2.Work]) -> str:
     return render_table(["WORK", "OF", "DONE", "TIME LEFT"], list(map(show_work, work)))
 
 
-def _render_nodes(nodes: Sequence[admin_pb2.Node]) -> str:
-    """Format the storage nodes, with their hosts if any node names one."""
-    head = ["STORAGE NODE", "ZONE", "ADDRESS", "REPLICAS", "LEADERS", "STATE", "DISK"]
-    rows = [
-        [n.name, n.az, n.address, str(n.replicas), str(n.leaders), _node_state(n), n.node_id]
-        for n in nodes
-    ]
-    if any(node.host not in ("", node.name) for node in nodes):
-        head.insert(2, "HOST")
-        for row, node in zip(rows, nodes, strict=True):
-            row.insert(2, node.host)
-    return render_table(head, rows)
+def _verdict(status: admin_pb2.ClusterStatusResponse) -> Iterable[str]:
+    verdict = "healthy" if status.is_healthy else "NOT HEALTHY"
+    yield f"cluster {status.cluster_id or '(not formed yet)'}: {verdict}"
+    if not status.HasField("health"):
+        yield (
+            f"an upgrade is half done: this command is {RELEASE}, and the admin runs {PREVIOUS_RELEASE}, which "
+            "judges only storage nodes and replicas. Upgrade the admins, or run `quorate doctor`"
+        )
+        return
+    yield status.health.summary
+    for each in status.health.problems:
+        yield f"{'FAULT' if each.is_fault else 'note'}: {each.cause}"
+        yield from (f"  {line}" for line in (*explanation(each), f"Next: {next_step(each)}"))
 
 
-def _headlines(
-    status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None
-) -> Iterable[str]:
-    yield f"cluster {status.cluster_id or '(not formed yet)'}: " + (
-        "healthy" if status.is_healthy else "NOT HEALTHY"
-    )
+def _notes(status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None) -> Iterable[str]:
     if cluster is not None and cluster.http:
         yield f"HTTP {cluster.http}   gRPC {cluster.grpc}"
     if status.acting_admin:
@@ -251,10 +233,6 @@ def _headlines(
         yield "balancing is paused until `quorate balancing resume`"
     if names := ", ".join(status.copysets.nearly_full_nodes):
         yield f"short of disk space: {names}; replicas move away where other nodes have room"
-    if not status.is_catalog_current:
-        yield "the catalog does not answer: tables and jobs are as last known"
-    if not status.is_catalog_current or any(map(_lacks_majority, status.partitions)):
-        yield "a majority is missing: start its nodes, or see `quorate recover` if their disks are lost"
 
 
 def _describe_pause(left_s: float) -> str:
@@ -272,9 +250,6 @@ def _describe_stretch(state: admin_pb2.StretchState) -> Iterable[str]:
         yield f"this is the stretch cluster of {regions}"
     elif state.is_reachable and regions:
         yield f"strong tables are in the stretch cluster of {regions}, which answers"
-    for trouble in state.troubles:
-        table = f" ({trouble.table_name})" if trouble.table_name else ""
-        yield f"{trouble.text}{table}. {trouble.remedy}"
 
 
 def _strong_row(table: admin_pb2.StretchState.StrongTable) -> list[str]:
@@ -303,11 +278,6 @@ def _describe_copysets(state: admin_pb2.CopysetState) -> str:
     return f"{state.planned} copysets: {progress}"
 
 
-def _lacks_majority(partition: admin_pb2.PartitionState) -> bool:
-    silent = sum(replica.role == "unreachable" for replica in partition.replicas)
-    return not partition.leader_node_id and 0 < len(partition.replicas) <= 2 * silent
-
-
 def describe_mode(access: admin_pb2.AccessState) -> str:
     """One line that says whether callers are checked."""
     flag = " (by --auth)" if access.is_set_by_flag else ""
@@ -334,29 +304,6 @@ def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
         )
 
 
-def _node_state(node: admin_pb2.Node) -> str:
-    if not node.is_current:
-        return "replaced"
-    state = "up" if node.is_reachable else f"unreachable: {node.error or 'no answer'}"
-    if node.is_stuck:
-        state = "stuck: has stopped following a leader"
-    if node.passed_over:
-        state += f", passed over: {node.passed_over}"
-    if not node.order:
-        return state
-    return f"{order_state(node)}, {state}"
-
-
-def order_state(node: admin_pb2.Node) -> str:
-    """Describe the progress of a node that is being drained or decommissioned."""
-    if node.order == LEFT:
-        return "decommissioned"
-    if node.assigned_replicas:
-        verb = "leaving" if node.order == DECOMMISSION else "draining"
-        return f"{verb}: {counted(node.assigned_replicas, 'replica')} to go"
-    return "drained"
-
-
 def _index_rows(tables: Iterable[admin_pb2.Table]) -> Iterable[list[str]]:
     for table in tables:
         for index in table.global_indexes:
@@ -376,10 +323,16 @@ def _index_rows(tables: Iterable[admin_pb2.Table]) -> Iterable[list[str]]:
             ]
 
 
-def _stream_rows(streams: Iterable[admin_pb2.Stream]) -> Iterable[list[str]]:
-    for stream in streams:
-        name = f"{stream.table_name} (gone)" if stream.is_table_gone else stream.table_name
-        yield [stream.label, name, stream.view_type, stream.status]
+def _stream_rows(status: admin_pb2.ClusterStatusResponse) -> Iterable[list[str]]:
+    tables = {table.name for table in status.tables}
+    for stream in status.streams:
+        state = stream.status
+        if stream.is_table_gone:
+            # The name may be in use: by a new table, or by the same one on new partitions.
+            state += (
+                ", an earlier stream" if stream.table_name in tables else ", its table is deleted"
+            )
+        yield [stream.label, stream.table_name, stream.view_type, state]
 
 
 def owner_name(partition: admin_pb2.PartitionState) -> str:
@@ -390,21 +343,3 @@ def owner_name(partition: admin_pb2.PartitionState) -> str:
     if not partition.index_number:
         return name
     return f"{name}/{partition.index_name or partition.index_number}"
-
-
-def _replica_rows(partitions: Iterable[admin_pb2.PartitionState]) -> Iterable[list[str]]:
-    for partition in partitions:
-        for replica in partition.replicas:
-            yield [
-                str(partition.group),
-                owner_name(partition),
-                str(replica.replica_id),
-                replica.node_name or replica.node_id,
-                replica.az,
-                replica.role,
-                str(replica.term & _TERM_IN_GENERATION),
-                str(replica.commit_index),
-                str(replica.applied_index),
-                "?" if replica.lag_entries < 0 else str(replica.lag_entries),
-                f"{partition.shared_group & _SHORT_NAME:06x}" if partition.shared_group else "",
-            ]

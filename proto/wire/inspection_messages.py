@@ -12,6 +12,8 @@ CLOCK: Final = "clock"
 """The topic whose answer is the process's wall clock: Unix seconds as JSON. Its delay is a round trip."""
 CONTACTS: Final = "contacts"
 """The topic whose answer is a storage node's list of `Contact`, as JSON."""
+HEARTBEAT_S: Final = 2.0
+"""The time between two of a process's `ProcessHeartbeat`."""
 
 
 class Inspect(msgspec.Struct, array_like=True, tag=90, gc=False, frozen=True):
@@ -34,6 +36,17 @@ class Inspected(msgspec.Struct, array_like=True, tag=91, gc=False, frozen=True):
     id: int
     answer: bytes = b""
     error: str = ""
+
+
+class ProcessHeartbeat(msgspec.Struct, array_like=True, tag=92, gc=False, frozen=True):
+    """A router's or an admin's sign of life, for a storage node that knows `Version.RC3_FINAL`. It gets no answer.
+
+    `busy` is as in a node's status. `is_leaving`: the process has been told to stop.
+    """
+
+    busy: float
+    is_ready: bool
+    is_leaving: bool
 
 
 class Contact(msgspec.Struct, frozen=True):

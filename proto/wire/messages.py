@@ -33,7 +33,7 @@ from proto.wire.feed_messages import (
 )
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.health_messages import AskHealth, Health
-from proto.wire.inspection_messages import Inspect, Inspected
+from proto.wire.inspection_messages import Inspect, Inspected, ProcessHeartbeat
 from proto.wire.places import Child, ReplicaAddress
 from proto.wire.route_messages import (
     AskLeaders,
@@ -603,6 +603,7 @@ Message: TypeAlias = (
     | TracedEntry
     | Inspect
     | Inspected
+    | ProcessHeartbeat
     | AskTime
     | Time
 )

@@ -39,6 +39,7 @@ import msgspec
 from proto.wire.clock_messages import Time
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.inspection_messages import Inspect
+from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
     Answer,
@@ -235,6 +236,10 @@ class ClusterClient:
     def in_flight(self) -> int:
         """Requests without a final answer (abandoned attempts that may still answer included)."""
         return len(self._calls)
+
+    def direct_links(self) -> list[Link]:
+        """Return the client's own links that are up."""
+        return [node.direct for node in self._map.nodes.values() if node.direct is not None]
 
     def links(self) -> dict[str, bool]:
         """Every node's address, and whether its own link can be used right now."""

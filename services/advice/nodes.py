@@ -79,7 +79,7 @@ def node_findings(node: Headroom, commands: Commands) -> Iterator[Finding]:
     if node.busy is not None and node.busy > BUSY_MAX and is_measured:
         yield Finding(
             kind="busy_node",
-            title=f"Node {node.name} has {100 - node.busy * 100:.0f} % of headroom",
+            title=f"Node {node.name} has {100 - node.busy * 100:.0f} % of its CPU left",
             reason=f"In its busiest minutes it used {node.busy * 100:.0f} % of its core. Above"
             f" {BUSY_MAX * 100:.0f} % it cannot take over its share of a lost zone. Add a storage node to each"
             " zone, or spread the load. The command shows the partitions and keys that cause it.",

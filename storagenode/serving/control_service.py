@@ -14,6 +14,7 @@ from datamodel.items.stored_items import LockedRecord
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.feed_messages import HIDDEN, TableRules
 from proto.wire.messages import Hello
+from proto.wire.releases import RELEASE
 from raft.group import Configuration, GroupId, Member, NodeId, ReplicaId
 from raft.membership import BadConfiguration, check_configuration
 from runtime.cluster.table_rules import decode_rules
@@ -31,6 +32,7 @@ from storagenode.replicas.member_changes import Impossible, NotNow, change_membe
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import members_of
 from storagenode.serving.reports import Reports, open_transactions
+from storagenode.serving.roster import Roster
 from storagenode.serving.splitting import Indivisible, SplitDeferred, Splitter
 from storagenode.snapshots.snapshot_sending import Busy, SnapshotSender, Unsound
 from storagenode.transactions.transaction_state import after_loss
@@ -64,7 +66,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         awaits_vectors: Callable[[], bool] = lambda: False,
         health: HealthMonitor | None = None,
         progress: Callable[[], Iterable[control_pb2.Progress]] = tuple,
+        roster: Roster | None = None,
     ) -> None:
+        self._roster = roster
         self._health = health
         self._progress = progress
         self._why_no_replicas = why_no_replicas
@@ -314,6 +318,10 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         answer = await self._reports.answer(request)
         if not request.groups:
             answer.progress.extend(self._progress())
+            answer.release = RELEASE
+            answer.versions.CopyFrom(self._peers.gate.report())
+            if self._roster is not None:
+                answer.roster.CopyFrom(self._roster.report())
         if health is not None:
             answer.passed_over = health.why_passed_over()
             answer.stuck_followers.extend(health.stuck_followers)

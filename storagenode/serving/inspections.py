@@ -7,11 +7,19 @@ from msgspec import json
 from msgspec.structs import replace
 
 from proto.wire.features import INSPECTIONS, OF_A_REGION
-from proto.wire.inspection_messages import CLOCK, CONTACTS, Contact, Inspect, Inspected
+from proto.wire.inspection_messages import (
+    CLOCK,
+    CONTACTS,
+    Contact,
+    Inspect,
+    Inspected,
+    ProcessHeartbeat,
+)
 from proto.wire.link import Link
 from runtime.process.platform import OnInspect
 from runtime.settings.setting import ADMIN, ROUTER
 from storagenode.network.peers import STORAGE_ROLE, Peers
+from storagenode.serving.roster import Roster
 
 RELAYED_MAX: Final = 256
 """Maximum number of relayed questions that wait for an answer. One more makes the node forget the oldest."""
@@ -20,7 +28,8 @@ RELAYED_MAX: Final = 256
 class Inspections:
     """The node's part in `runtime.inspection`. It has no timer: the asker's own timeout ends each wait."""
 
-    def __init__(self, peers: Peers, on_inspect: OnInspect) -> None:
+    def __init__(self, peers: Peers, on_inspect: OnInspect, roster: Roster) -> None:
+        self._roster = roster
         self._peers = peers
         self._on_inspect = on_inspect
         self._clients: dict[str, Link] = {}  # routers and admins, by the id in their hello
@@ -32,17 +41,22 @@ class Inspections:
         peer = link.peer
         if peer.role in (ROUTER, ADMIN) and peer.node_id and not peer.features & OF_A_REGION:
             self._clients[peer.node_id] = link
+            if peer.features & INSPECTIONS:  # which a command that only acts as an admin lacks
+                self._roster.accept(link)
 
     def forget(self, link: Link) -> None:
         """Forget a link that has ended, and fail the questions that wait for it."""
+        self._roster.forget(link)
         if self._clients.get(link.peer.node_id) is link:
             del self._clients[link.peer.node_id]
         for number in [n for n, (asked, _, _) in self._relayed.items() if asked is link]:
             self._pass_back(link, Inspected(number, error="its link has closed"))
 
-    def take(self, link: Link, message: Inspect | Inspected) -> None:
-        """Handle a question, or the answer to one that was relayed."""
-        if isinstance(message, Inspected):
+    def take(self, link: Link, message: Inspect | Inspected | ProcessHeartbeat) -> None:
+        """Handle a heartbeat, a question, or the answer to one that was relayed."""
+        if isinstance(message, ProcessHeartbeat):
+            self._roster.hear(link, message)
+        elif isinstance(message, Inspected):
             self._pass_back(link, message)
         elif link.peer.role != ADMIN and (message.topic != CLOCK or message.process):
             # Under mutual TLS the role is proved. Other nodes only read the clock, to time a round trip.

@@ -15,7 +15,7 @@ from proto.wire.disk_messages import DiskReport
 from proto.wire.feed_messages import CAUSE_LOAD, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.health_messages import AskHealth, Health
-from proto.wire.inspection_messages import Inspect, Inspected
+from proto.wire.inspection_messages import Inspect, Inspected, ProcessHeartbeat
 from proto.wire.link import Link
 from proto.wire.messages import (
     Discover,
@@ -277,7 +277,7 @@ class Requests:
             self._forwarding.take(link, message)
         elif (kind is Traced or kind is TracedEntry) and self.on_traced is not None:
             self.on_traced(link, message)
-        elif (kind is Inspect or kind is Inspected) and self._inspections is not None:
+        elif kind in (Inspect, Inspected, ProcessHeartbeat) and self._inspections is not None:
             self._inspections.take(link, message)
         else:
             log.warning("unexpected message", extra={"kind": kind.__name__})

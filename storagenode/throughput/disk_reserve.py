@@ -159,7 +159,10 @@ class DiskReserve:
             if needed > room and until > now
         }
         return control_pb2.NodeStatusResponse(
-            free_bytes=free, reserve_bytes=self._reserve_bytes, refused_groups=self._refused
+            free_bytes=free,
+            reserve_bytes=self._reserve_bytes,
+            refused_groups=self._refused,
+            is_full=self.is_full,
         )
 
     def refuses(self, replica: Replica, link: Link, request: Write) -> bool:
@@ -175,7 +178,9 @@ class DiskReserve:
             if not self.is_exhausted:
                 return False
             replica.status.group.transfer_leadership()
-            link.send(Unavailable(request.id, "the leader's disk is full"))  # the next one has space
+            link.send(
+                Unavailable(request.id, "the leader's disk is full")
+            )  # the next one has space
         elif _is_clients_first(link, request):
             link.send(Refused(request.id, ServiceUnavailableError.code, CLIENT_MESSAGE))
         else:

@@ -217,7 +217,8 @@ class ContainerCluster(LocalCluster):
     def status(self) -> dict[str, Any]:
         """`quorate status --json`, asked in the admin's container."""
         (admin, *_) = self.processes("admin")
-        words = ("quorate", "status", "--json", "--admin", f"{admin['name']}:50051")
+        # A cluster that is not healthy gives its status too, with exit code 3.
+        words = ("sh", "-c", f"quorate status --json --admin {admin['name']}:50051 || [ $? = 3 ]")
         return json.loads(self.engine.run("exec", admin["container"], *words))  # type: ignore[no-any-return]
 
     def log(self) -> str:

@@ -67,8 +67,9 @@ class Kubectl:
         return self.here("exec", pod, "--", "quorate", *arguments)
 
     def status(self) -> dict[str, Any]:
-        """Of the cluster."""
-        found: dict[str, Any] = json.loads(self.quorate("status", "--json"))
+        """Of the cluster, also if it is not healthy."""
+        words = ("sh", "-c", "quorate status --json || [ $? = 3 ]")
+        found: dict[str, Any] = json.loads(self.here("exec", "deployment/admin", "--", *words))
         return found
 
     def wait_whole(self, timeout_s: float = COMMAND_S) -> None:

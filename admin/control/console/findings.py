@@ -14,8 +14,7 @@ from admin.control.placing.split_state import refusals
 from admin.control.regions.restores import restore_notes
 from admin.control.regions.verdicts import FILLING, LEAVING, OUT_OF_SERVICE, REPAIRING, UP_TO_DATE
 from admin.control.regions.wording import show_proof, show_state, worst_first
-from admin.control.tables.partition_owners import PartitionOwners
-from catalog.tables.system_tables import is_system, subject_of
+from admin.control.status.problem_wording import explanation, headline
 from proto import admin_pb2
 from runtime.archive.identity import noted_store
 from runtime.cluster.catalog_view import CatalogView
@@ -26,9 +25,6 @@ FREE_SHARE_MIN: Final = 0.1
 FREE_BYTES_MIN: Final = 1 << 30
 OF_A_KIND_MAX: Final = 5
 """Maximum findings of one kind about single tables. The worst are shown."""
-NAMES_MAX: Final = 5
-
-_RECOVER: Final = "If their disks are lost for good, `quorate recover` shows what can be saved."
 _LEVELS: Final = ("bad", "warn", "info")
 
 
@@ -47,24 +43,18 @@ def findings_of(
     view: CatalogView,
     survey: Survey,
     nodes: Sequence[admin_pb2.Node],
+    problems: Iterable[admin_pb2.Problem],
     *,
-    is_catalog_current: bool,
     cluster_id: str,
     now_ms: int,
-    stretch: admin_pb2.StretchState | None = None,
     region: str = "",
     verdicts: Sequence[admin_pb2.ReplicaVerdict] = (),
 ) -> list[Finding]:
-    """All findings, the worst first. `nodes` are the current ones."""
-    found = []
-    if not is_catalog_current:
-        remedy = f"Tables cannot be created or changed. Start the storage nodes that are down. {_RECOVER}"
-        found.append(Finding("bad", "The catalog does not answer", remedy, "quorate status"))
-    found += _of_replicas(view, [each for each in survey.partitions if each.is_in_service])
+    """All findings, the worst first. `nodes` are the current ones, and `problems` those of the verdict."""
+    found = [_of_problem(view, each) for each in problems]
     found += _of_nodes(survey, nodes)
     found += _of_hot_partitions(view, survey.partitions, now_ms)
     found += _of_backups(view, now_ms)
-    found += _of_strong_tables(view, () if stretch is None else stretch.troubles)
     found += _of_global_tables(verdicts)
     found += (
         Finding("info", "Other regions", note, "quorate regions")
@@ -86,13 +76,15 @@ def _of_global_tables(verdicts: Iterable[admin_pb2.ReplicaVerdict]) -> Iterator[
         )
 
 
-def _of_strong_tables(
-    view: CatalogView, troubles: Sequence[admin_pb2.StretchState.Trouble]
-) -> Iterator[Finding]:
-    for each in troubles[:OF_A_KIND_MAX]:
-        title = f"Strong tables: {each.text}"
-        table = each.table_name if each.table_name in view.tables else ""
-        yield Finding("bad", title, each.remedy, "quorate status", table)
+def _of_problem(view: CatalogView, problem: admin_pb2.Problem) -> Finding:
+    is_one_table = problem.table_count == 1 and problem.tables[0] in view.tables
+    return Finding(
+        "bad" if problem.stops else "warn" if problem.is_fault else "info",
+        headline(problem),
+        " ".join((*explanation(problem), problem.next_step)),
+        problem.command,
+        problem.tables[0] if is_one_table else "",
+    )
 
 
 def _of_backups(view: CatalogView, now_ms: int) -> Iterator[Finding]:
@@ -117,38 +109,10 @@ def _of_backups(view: CatalogView, now_ms: int) -> Iterator[Finding]:
         )
 
 
-def _of_replicas(view: CatalogView, partitions: Sequence[Figures]) -> Iterator[Finding]:
-    if leaderless := [each for each in partitions if not each.leader]:
-        yield Finding(
-            "bad",
-            f"{_have(leaderless)} no leader",
-            f"Writes and consistent reads fail in {_owners(view, leaderless)}. An election takes seconds. "
-            f"If this lasts, start the nodes that hold a majority of the replicas. {_RECOVER}",
-            "quorate status",
-        )
-    if broken := [each for each in partitions if each.broken]:
-        yield Finding(
-            "warn",
-            f"{_have(broken)} a missing or failed replica",
-            f"This concerns {_owners(view, broken)}. The cluster rebuilds such replicas by itself. "
-            "Stop no node until this command returns.",
-            "quorate wait",
-        )
-
-
 def _of_nodes(survey: Survey, nodes: Iterable[admin_pb2.Node]) -> Iterator[Finding]:
     for node in nodes:
         report = survey.reports.get(node.node_id, "")
-        if node.order and not node.assigned_replicas:
-            continue
-        if isinstance(report, str):
-            yield Finding(
-                "warn",
-                f"{node.name} in {node.az} does not answer",
-                f"It holds {node.assigned_replicas:,} replicas. Start it again, and stop no other node "
-                "meanwhile. If it is gone for good, let it go.",
-                shlex.join(("quorate", "decommission", node.name)),
-            )
+        if isinstance(report, str) or (node.order and not node.assigned_replicas):
             continue
         if node.order:
             remedy = f"{node.assigned_replicas:,} replicas have yet to move. Keep it running."
@@ -199,21 +163,3 @@ def _of_hot_partitions(
             shlex.join(("quorate", "top", "--", name)),
             name,
         )
-
-
-def _have(partitions: Sequence[Figures]) -> str:
-    return "1 partition has" if len(partitions) == 1 else f"{len(partitions):,} partitions have"
-
-
-def _owners(view: CatalogView, partitions: Iterable[Figures]) -> str:
-    owners = PartitionOwners(view)
-
-    def name(table_id: int) -> str:
-        table = view.tables_by_id.get(table_id)
-        if table is not None and is_system(table):
-            return subject_of(table)
-        return owners.table_name(table_id) or "the catalog"
-
-    names = sorted({name(table_id) for table_id in {each.table_id for each in partitions}})
-    rest = len(names) - NAMES_MAX
-    return ", ".join(names[:NAMES_MAX]) + (f" and {rest:,} more" if rest > 0 else "")

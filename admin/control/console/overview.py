@@ -10,7 +10,7 @@ from admin.control.console.survey import Figures, Survey
 from admin.control.node_reports import RATE_MIN, NodeSummary
 from admin.control.placing.order_names import LEFT
 from admin.control.status.cluster_status import node_states
-from admin.control.status.node_health import node_trouble
+from admin.control.status.health import Facts, Replicated, is_healthy, judge
 from catalog.tables.system_tables import users_tables
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
@@ -29,18 +29,25 @@ def overview_of(
     stretch: admin_pb2.StretchState | None = None,
     region: str = "",
     verdicts: Sequence[admin_pb2.ReplicaVerdict] = (),
+    triggers: Sequence[admin_pb2.Trigger] = (),
 ) -> dict[str, Any]:
     """Nodes, totals of the clients' tables, the busiest tables, findings, and health as in `quorate status`."""
     assigned = Counter(chain.from_iterable(each.node_ids for each in survey.partitions))
-    nodes = [node for node in node_states(view, survey.heads(), assigned) if node.is_current]
-    is_healthy = (
-        is_catalog_current
-        and bool(nodes)
-        and not any(map(node_trouble, nodes))
-        and all(
-            each.leader and not each.silent + each.broken
-            for each in survey.partitions
-            if each.is_in_service
+    heads = survey.heads()
+    nodes = [node for node in node_states(view, heads, assigned) if node.is_current]
+    health = judge(
+        Facts(
+            view=view,
+            is_catalog_current=is_catalog_current,
+            nodes=nodes,
+            reports=heads,
+            partitions=[
+                Replicated(p.table_id, p.node_ids, bool(p.leader), p.silent, p.broken)
+                for p in survey.partitions
+                if p.is_in_service
+            ],
+            triggers=triggers,
+            stretch=stretch,
         )
     )
     by_table: defaultdict[int, list[Figures]] = defaultdict(list)
@@ -56,15 +63,15 @@ def overview_of(
     tables.sort(key=lambda table: (-table["load"], -table["size_bytes"], table["name"]))
     return {
         "cluster_id": cluster_id,
-        "is_healthy": is_healthy,
+        "is_healthy": is_healthy(health),
+        "summary": health.summary,
         "findings": findings_of(
             view,
             survey,
             nodes,
-            is_catalog_current=is_catalog_current,
+            health.problems,
             cluster_id=cluster_id,
             now_ms=now_ms,
-            stretch=stretch,
             region=region,
             verdicts=verdicts,
         ),

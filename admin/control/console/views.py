@@ -1,7 +1,7 @@
 """Assembles the console's own calls for one admin."""
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Annotated, Any
 
@@ -15,6 +15,7 @@ from admin.control.console.trail import TrailReader, TrailRequest
 from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import over_all_partitions
 from admin.control.regions.gauges import ReplicaGauges
+from admin.control.status.cluster_status import answering_zones
 from admin.control.status.long_work import long_work
 from admin.control.status.work_wording import share_of, show_work
 from admin.control.strong_tables.state import fetch_stretch_state
@@ -22,6 +23,7 @@ from admin.control.tables.backfills import fetch_backfills
 from catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.errors import ResourceNotFoundError, ValidationError
 from datamodel.signatures.verification import SKEW_S_MAX
+from proto import admin_pb2
 from runtime.audit.setup import AuditOptions
 from runtime.cluster.key_names import KeyReader
 from runtime.history.table import HistoryUnavailable
@@ -53,13 +55,14 @@ class Views(Feature):
         audit: AuditOptions,
         silent_for: Callable[[str], float],
         replicas: ReplicaGauges,
+        triggers: Callable[[], Sequence[admin_pb2.Trigger]],
     ) -> None:
         """Assemble the feature. `Surveyor` describes `silent_for`."""
         nodes, history, platform = context.nodes, context.history, context.platform
         self._catalog = catalog = context.catalog
         self._client = client = context.client
         self._stretch, self._region = context.stretch, context.region
-        self._replicas = replicas
+        self._replicas, self._triggers = replicas, triggers
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
@@ -83,17 +86,14 @@ class Views(Feature):
         survey = await self._surveyor.survey()
         if self._overview[0] is not survey:
             view = self._catalog.view
-            zones = {
-                view.nodes[node_id].az
-                for node_id, report in survey.reports.items()
-                if node_id in view.nodes and not isinstance(report, str)
-            }
+            zones = answering_zones(view, survey.reports)
             show = partial(
                 overview_of,
                 survey=survey,
                 stretch=await fetch_stretch_state(view, self._stretch, self._region, zones),
                 region=self._region,
                 verdicts=self._replicas.verdicts,
+                triggers=self._triggers(),
                 is_catalog_current=self._catalog.is_current,
                 cluster_id=self._client.cluster_id,
                 now_ms=int(self._wall_clock() * 1000),

@@ -45,7 +45,8 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     """The facts that need a majority.
 
     Attributes:
-        is_healthy: Whether `quorate status` says so.
+        is_healthy: Whether no storage node or replica is missing. It has this name in 1.0.0rc2.
+        health: The verdict, as an encoded `admin_pb2.Health`; None from an admin of 1.0.0rc2.
         placement_notes: Its notes on partitions that share a failure domain, or lack one.
         is_encrypted: Whether encryption at rest is on.
         is_encryption_complete: Whether no item lies in plain text any more.
@@ -64,6 +65,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     """
 
     is_healthy: bool = False
+    health: bytes | None = None
     placement_notes: tuple[str, ...] = ()
     is_encrypted: bool = False
     is_encryption_complete: bool = False
@@ -110,7 +112,8 @@ def catalog_facts(
             since_s = (now_ms - (verified_ms(view, archive) or archive.enabled_ms)) / 1000
             tables.append(TableFacts(table.name, is_protected, True, since_s, archive.trouble))
     return CatalogFacts(
-        is_healthy=status.is_healthy,
+        is_healthy=status.health.is_whole,
+        health=status.health.SerializeToString(),
         placement_notes=tuple(status.placement_notes),
         is_encrypted=status.encryption.is_on,
         is_encryption_complete=status.encryption.is_complete,

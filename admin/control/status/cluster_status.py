@@ -9,8 +9,8 @@ from admin.control.placing.drains import node_name, order_for
 from admin.control.placing.failure_domains import FailureDomain, host_of, voting_regions
 from admin.control.placing.split_state import refusals
 from admin.control.status.copyset_state import copyset_state
+from admin.control.status.health import Facts, Replicated, is_healthy, judge
 from admin.control.status.long_work import long_work
-from admin.control.status.node_health import node_trouble
 from admin.control.status.placement_notes import lone_region_notes, placement_notes, zone_notes
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
@@ -69,6 +69,8 @@ def cluster_status(
     backfills: Mapping[tuple[int, int], Backfill] | None = None,
     domain: FailureDomain = FailureDomain.HOST,
     preferred_zone: str = "",
+    triggers: Sequence[admin_pb2.Trigger] = (),
+    stretch: admin_pb2.StretchState | None = None,
 ) -> admin_pb2.ClusterStatusResponse:
     """Everything that is known, in one message.
 
@@ -85,6 +87,8 @@ def cluster_status(
         backfills: How far indexes are that are being filled, by table id and number of the index.
         domain: What never gets two replicas of a partition.
         preferred_zone: The zone whose nodes are to lead; empty if there is none.
+        triggers: The states of all triggers.
+        stretch: The state of the stretch cluster; None in a cluster without strong tables.
     """
     domain = domain.in_force(view)
     states = {
@@ -107,7 +111,23 @@ def cluster_status(
         shown for shown, each in zip(partitions, known, strict=True) if each.is_in_service
     ]
     # Partitions that are being created or deleted are skipped.
-    is_whole = is_catalog_current and bool(nodes) and all(map(_is_whole, in_service))
+    replicated = list(map(_replicated, in_service))
+    is_whole = (
+        is_catalog_current
+        and bool(nodes)
+        and all(each.has_leader and not each.silent + each.broken for each in replicated)
+    )
+    health = judge(
+        Facts(
+            view=view,
+            is_catalog_current=is_catalog_current,
+            nodes=nodes,
+            reports=reports,
+            partitions=replicated,
+            triggers=triggers,
+            stretch=stretch,
+        )
+    )
     contents = {each.group: (each.item_count, each.size_bytes) for each in partitions}
     work = long_work(view, reports, contents, backfills or {}, now_ms)
     return admin_pb2.ClusterStatusResponse(
@@ -134,7 +154,9 @@ def cluster_status(
         ],
         work=[each for each in work if not table_name or each.table_name in ("", table_name)],
         acting_admin="" if lease is None else str(lease.values.get("holder", "")),
-        is_healthy=is_whole and not any(map(node_trouble, nodes)),
+        is_healthy=is_healthy(health),
+        health=health,
+        stretch=stretch,
         placement_notes=[
             *placement_notes(nodes, in_service, domain),
             *lone_region_notes(in_service if voting_regions(view) else ()),
@@ -258,11 +280,21 @@ _REASONS: Final = {
 """The text for each reason to move a replica that is not lost."""
 
 
-def _is_whole(partition: admin_pb2.PartitionState) -> bool:
-    """Whether a partition has a leader and all replicas."""
-    return bool(partition.leader_node_id) and all(
-        replica.role not in ("missing", "unreachable", "failed") for replica in partition.replicas
+def _replicated(partition: admin_pb2.PartitionState) -> Replicated:
+    roles = [replica.role for replica in partition.replicas]
+    return Replicated(
+        partition.table_id,
+        [replica.node_id for replica in partition.replicas],
+        has_leader=bool(partition.leader_node_id),
+        silent=roles.count("unreachable"),
+        broken=roles.count("missing") + roles.count("failed"),
     )
+
+
+def answering_zones(view: CatalogView, reports: Mapping[str, object]) -> set[str]:
+    """Return the zones in which a storage node has answered. The report of one that has not is text."""
+    answered = (node_id for node_id, report in reports.items() if not isinstance(report, str))
+    return {view.nodes[node_id].az for node_id in answered if node_id in view.nodes}
 
 
 def node_states(

@@ -24,9 +24,14 @@ class Allowed(NamedTuple):
 ALLOWED: Final[Mapping[str, Allowed]] = {
     "ClusterStatusResponse": Allowed(
         "cluster_id is_healthy is_catalog_current acting_admin nodes tables streams access encryption copysets"
-        " troubled_archives failed_verifications stretch work verdicts deletion_pause_s",
+        " troubled_archives failed_verifications stretch work verdicts deletion_pause_s health",
         "region_notes placement_notes store_trouble",
     ),
+    "Health": Allowed(
+        "summary serves_reads serves_writes serves_triggers is_whole problems processes"
+    ),
+    "Problem": Allowed("is_fault cause stops table_count"),
+    "Process": Allowed("role name az release state busy free_bytes silent_s"),
     "ReplicaVerdict": Allowed(
         "table_name region state complete_ms proof_age_ms progress behind_ms disagreed_ms deletions"
         " deletion_bytes deletion_share",

@@ -23,6 +23,7 @@ EXIT_UNCHECKED: Final = 3
 """The exit code if nothing was found, but a check could not be made. 2 is for wrong usage."""
 
 _CHECKS: Final[Mapping[str, Check]] = {
+    "health": cluster_checks.check_health,
     "processes": cluster_checks.check_processes,
     "version": cluster_checks.check_version,
     "partitions": cluster_checks.check_partitions,

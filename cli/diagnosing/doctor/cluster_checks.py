@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination
 from admin.control.placing.placement import REPLICAS
+from admin.control.status.problem_wording import concerned, next_step
 from admin.control.upgrading import UPGRADED_S_MIN
 from catalog.cluster_version import NEWEST
 from cli.client.tables import ITEMS_STATE_TABLE, STATE_TABLE
@@ -22,6 +23,7 @@ from cli.diagnosing.doctor.verdicts import (
 )
 from datamodel.formatting import duration
 from datamodel.plurals import counted
+from proto import admin_pb2
 from runtime.inspection.asking import NOT_INSPECTED
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
@@ -218,6 +220,20 @@ def _needs_catalog(check: Callable[[CatalogFacts, Thresholds], Iterator[Verdict]
     return checked
 
 
+@_needs_catalog
+def check_health(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
+    """The verdict of `quorate status` has no fault."""
+    if facts.health is None:
+        yield Unchecked("", "the admin that was asked runs 1.0.0rc2")
+        return
+    health = admin_pb2.Health.FromString(facts.health)
+    for each in health.problems:
+        if each.is_fault:
+            step = f"{each.effect} {next_step(each)}".lstrip()
+            yield Finding("", each.cause, step, " ".join(concerned(each)))
+    yield Passed(health.summary)
+
+
 def check_partitions(examination: Examination, _: Thresholds) -> Iterator[Verdict]:
     """Every partition, the catalog first of all, has its replicas and a leader."""
     facts = examination.catalog
@@ -230,7 +246,7 @@ def check_partitions(examination: Examination, _: Thresholds) -> Iterator[Verdic
     elif facts is None:
         yield Unchecked("", "only an admin can read the catalog")
     elif not facts.is_healthy:
-        advice = "`quorate status` shows which, and `quorate wait` returns when all are whole."
+        advice = "`quorate partitions --replicas` shows which, and `quorate wait` returns when all are whole."
         yield Finding(
             "", "a storage node is down, or a partition lacks a replica or a leader", advice
         )

@@ -8,7 +8,7 @@ NAMES_SHOWN_MAX: Final = 10
 """Maximum number of names in one finding. A cluster can have thousands of tables."""
 
 CHECKS: Final = (
-    *("processes", "version", "partitions", "zones", "machines", "redundancy"),
+    *("health", "processes", "version", "partitions", "zones", "machines", "redundancy"),
     *("sync", "file-system", "free-space", "open-files", "clocks", "round-trips"),
     *("access", "https", "certificates", "encryption"),
     *("store", "backups", "recovery", "deletion-protection", "strong-tables", "limits"),

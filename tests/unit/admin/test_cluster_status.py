@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -9,6 +10,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from admin.admin_api import AdminApi, AdminServer
 from admin.control.status.cluster_status import cluster_status
 from admin.control.tables.backfills import Backfill, fetch_backfills, is_filled
+from catalog.cluster_version import raised
 from catalog.rows import (
     ADMIN_LEASE,
     DRAINED_NODES,
@@ -57,6 +59,7 @@ ROWS = [
     *NODES,
     JobRow("j", "create_table", "place", "more", 257, 5),
     SettingRow(ADMIN_LEASE, {"holder": "admin-0"}),
+    raised(None),
 ]
 
 
@@ -326,7 +329,7 @@ def test_the_service_answers_over_grpc_and_has_health():
                 may_scan=None,
                 cluster_backups=None,
                 encryption=None,
-                triggers=None,
+                triggers=SimpleNamespace(states=list),
                 replicas=None,
                 advisor=None,
                 slow_requests=None,

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -36,7 +37,7 @@ def scenario_with(commands):
             admin_context=None,
             cluster_backups=None,
             encryption=None,
-            triggers=None,
+            triggers=SimpleNamespace(states=list),
             replicas=None,
             advisor=None,
             slow_requests=None,

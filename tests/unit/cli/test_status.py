@@ -8,6 +8,7 @@ import grpc
 import pytest
 
 from cli.connecting.connection import AdminTarget
+from cli.operating.partitions import render_replica_states
 from cli.operating.status import fetch_status, render_status, show_status, status_as_dict
 from cli.up.cluster_file import DEAD, RUNNING, ClusterFile, ProcessEntry
 from proto import admin_pb2, admin_pb2_grpc
@@ -78,6 +79,38 @@ STATUS = admin_pb2.ClusterStatusResponse(
         admin_pb2.Job(job_id="j1", kind="delete_table", step="close_replicas", table_name="going")
     ],
     acting_admin="admin-0",
+    health=admin_pb2.Health(
+        summary="writes are failing",
+        problems=[
+            admin_pb2.Problem(
+                is_fault=True,
+                cause="a cause",
+                effect="An effect.",
+                tables=["orders"],
+                table_count=3,
+                next_step="Let it go.",
+                command="quorate decommission x",
+            )
+        ],
+        processes=[
+            {
+                "role": "storagenode",
+                "name": "storage-az1-0",
+                "release": "2.0",
+                "busy": 0.15,
+                "free_bytes": 1 << 30,
+            },
+            {"role": "router", "name": "router-0", "release": "1.0", "state": "up", "busy": 0.5},
+            {
+                "role": "router",
+                "name": "far",
+                "az": "az2",
+                "release": "1.0",
+                "state": "dead",
+                "silent_s": 180,
+            },
+        ],
+    ),
 )
 
 CLUSTER = ClusterFile(
@@ -91,20 +124,35 @@ CLUSTER = ClusterFile(
 )
 
 
+def replica_lines(status):
+    return [
+        " ".join(line.split()) for line in render_replica_states(status.partitions).splitlines()
+    ]
+
+
 def test_a_persons_view():
     text = render_status(STATUS, CLUSTER)
     lines = [" ".join(line.split()) for line in text.splitlines()]
-    assert "cluster c1: NOT HEALTHY" in lines
-    assert "the catalog does not answer: tables and jobs are as last known" in lines
-    assert any("`quorate recover`" in line for line in lines)
-    assert "router-0 router az1 17 127.0.0.1:8000" in lines
-    assert "admin-0 admin az1 dead 127.0.0.1:9" in lines
-    assert (
-        "storage-az3-0 az3 127.0.0.1:1 2 1 unreachable: deadline exceeded storage-az3-0.ab" in lines
+    assert lines[:6] == [
+        "cluster c1: NOT HEALTHY",
+        "writes are failing",
+        "FAULT: a cause",
+        "An effect.",
+        "This concerns orders and 2 more.",
+        "Next: Let it go: `quorate decommission x`",
+    ]
+    assert "storage-az1-0 storagenode az1 - 2.0 15% 1.0 GiB 2 1 127.0.0.1:1 up" in lines
+    assert "router-0 router az1 17 1.0 50% - - - 127.0.0.1:8000 up" in lines
+    assert "far router az2 - 1.0 - - - - - dead for 3 minutes" in lines
+    assert "admin-0 admin az1 dead - - - - - 127.0.0.1:9 -" in lines
+    unreachable = (
+        "storage-az3-0 storagenode az3 - - - - - - 127.0.0.1:1 unreachable: deadline exceeded"
     )
+    assert unreachable in lines
     assert "orders ACTIVE PAY_PER_REQUEST 1 1 5000000000 70" in lines
-    assert "0 (catalog) 1 storage-az1-0 az1 leader 4 107 106 1" in lines
-    assert "5 orders 3 storage-az3-0 az3 unreachable 4 107 104 ?" in lines
+    assert "TERM" not in text
+    assert "0 (catalog) 1 storage-az1-0 az1 leader 4 107 106 1" in replica_lines(STATUS)
+    assert "5 orders 3 storage-az3-0 az3 unreachable 4 107 104 ?" in replica_lines(STATUS)
     assert "j1 delete_table close_replicas going" in lines
     assert text.endswith("\n")
     assert not any(line.endswith(" ") for line in text.splitlines())
@@ -123,12 +171,14 @@ def test_a_programs_view():
     assert view["endpoints"] == {"http": "http://127.0.0.1:8000", "grpc": "127.0.0.1:50051"}
     assert [process["state"] for process in view["processes"]] == ["running", "dead"]
     assert view["is_healthy"] is False
+    assert [each["busy"] for each in view["health"]["processes"]] == [0.15, 0.5, None]
     assert view["nodes"][2]["error"] == "deadline exceeded"
 
 
 def test_an_empty_answer():
     text = render_status(admin_pb2.ClusterStatusResponse())
     assert "cluster (not formed yet): NOT HEALTHY" in text
+    assert "the admin runs 1.0.0rc2" in text, "only that release gives no verdict"
     assert status_as_dict(admin_pb2.ClusterStatusResponse(), None)["tables"] == []
 
 
@@ -150,7 +200,7 @@ def admin_address():
 @pytest.mark.parametrize("as_json", [True, False])
 def test_show_status(admin_address, as_json):
     out, err = io.StringIO(), io.StringIO()
-    assert show_status(AdminTarget(admin_address), None, as_json=as_json, out=out, err=err) == 0
+    assert show_status(AdminTarget(admin_address), None, as_json=as_json, out=out, err=err) == 3
     assert out.getvalue().startswith("{" if as_json else "cluster c1")
     assert err.getvalue() == ""
 
@@ -197,10 +247,12 @@ def test_indexes_streams_and_progress():
     lines = [" ".join(line.split()) for line in render_status(status).splitlines()]
     assert "by-day orders ACTIVE 2 0 7 0" in lines
     assert "by-week orders CREATING 0 0 0 0 40 of 90 items, 3 skipped" in lines
-    assert "L1 old (gone) KEYS_ONLY DISABLED" in lines
+    assert "L1 old KEYS_ONLY DISABLED, its table is deleted" in lines
+    status.streams[0].table_name = "orders"
+    assert "DISABLED, an earlier stream" in render_status(status)
     assert "j2 create_index fill orders 40 of 90" in lines
-    assert "8 orders/by-day 1 storage-az1-0 az1 leader 4 107 106 1" in lines
-    assert "10 (table 201)/3 1 storage-az1-0 az1 leader 4 107 106 1" in lines
+    assert "8 orders/by-day 1 storage-az1-0 az1 leader 4 107 106 1" in replica_lines(status)
+    assert "10 (table 201)/3 1 storage-az1-0 az1 leader 4 107 106 1" in replica_lines(status)
     view = status_as_dict(status, None)
     assert [part["group"] for part in view["tables"][0]["partitions"]] == [5, 8]
     assert [part["group"] for part in view["other_partitions"]] == [6, 9, 10]

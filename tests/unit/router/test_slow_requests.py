@@ -7,7 +7,8 @@ import pytest
 from msgspec.structs import astuple
 
 from admin.control.diagnosis.slow_requests import merged
-from proto.wire.messages import Get, NotLeader, Refused, Unavailable, Value
+from proto.wire.full_disks import DISKS_FULL
+from proto.wire.messages import Get, NotLeader, Refused, Unavailable, Value, Write
 from router.metrics import RouterMetrics
 from router.request_context import RequestContext
 from router.routing.stretch_client import StretchClient
@@ -149,6 +150,22 @@ def test_the_waits_of_a_request_that_retries_until_its_deadline_are_bounded(scen
     assert scene.entry.attempts == sent > 30
     assert sum(isinstance(each, Wait) for each in timeline) <= 2 * TIMED_ATTEMPTS_MAX
     assert spent(scene.entry)["backoff"] > 4900
+
+
+def test_a_write_that_waits_for_disk_space_does_not_seem_to_wait_for_a_leader(scene):
+    caller, client, started = scene.caller("PutItem"), scene.services.client, scene.world.time
+    request = Write(client.next_id(), GROUP, b"id", [], is_repeated=True)
+    timeline = caller.context.timeline
+    client.call(
+        request, lambda _: scene.log.note(caller, started, "", None), started + 5, True, timeline
+    )
+    while not scene.report().requests:
+        for node in nodes(scene.world):
+            for each in node.take():
+                node.say(Unavailable(each.id, DISKS_FULL))
+        scene.world.run(0.01)
+    assert spent(scene.entry)["full-disks"] > 4900
+    assert "backoff" not in spent(scene.entry)
 
 
 @pytest.mark.parametrize("has_turned", [False, True])

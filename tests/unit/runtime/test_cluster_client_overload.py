@@ -3,8 +3,9 @@
 import pytest
 
 from proto.wire import overload
+from proto.wire.full_disks import DISKS_FULL
 from proto.wire.messages import Get, NotLeader, OutcomeUnknown, Query, Unavailable, Value, Write
-from proto.wire.transaction_messages import CANCEL, COMMIT, PREPARE, TransactionStep
+from proto.wire.transaction_messages import CANCEL, COMMIT, DECIDE, PREPARE, TransactionStep
 from runtime.cluster import client as cluster_client
 from runtime.cluster.routing import retries
 from tests.unit.cluster_client_harness import GROUP, World, asked, node_id_of, nodes, started_client
@@ -15,6 +16,9 @@ REQUESTS = {
     "put": lambda n: Write(n, GROUP, b"id", []),
     "redirected put": lambda n: Write(n, GROUP, b"id", [], is_repeated=True),
     "prepare": lambda n: Write(n, GROUP, b"", [], step=TransactionStep(PREPARE)),
+    "decision": lambda n: Write(
+        n, GROUP, b"id", [], step=TransactionStep(DECIDE, participants=[None])
+    ),
     "commit": lambda n: Write(n, GROUP, b"", [], step=TransactionStep(COMMIT)),
     "cancel": lambda n: Write(n, GROUP, b"", [], step=TransactionStep(CANCEL)),
     "catalog": lambda n: Get(n, 0, b"k", True),
@@ -126,13 +130,31 @@ def test_busy_is_final_only_for_new_work_of_clients(rig, kind, is_of_client, is_
     assert (rig.answers, len(rig.sent())) == (([busy], 0) if is_final else ([], 1))
 
 
-def test_a_write_is_never_reported_busy_after_an_uncertain_attempt(rig):
+@pytest.mark.parametrize(
+    ("kind", "is_of_client", "is_final"),
+    [
+        ("prepare", True, True),
+        ("decision", True, True),
+        ("put", False, False),
+        ("redirected put", True, False),
+    ],
+)
+def test_full_disks_end_a_clients_write_at_once(rig, kind, is_of_client, is_final):
+    rig.send(kind, is_of_client=is_of_client)
+    full = Unavailable(asked(rig.world)[1].id, DISKS_FULL)
+    rig.node.say(full)
+    rig.world.run(0.1)
+    assert (rig.answers, len(rig.sent())) == (([full], 0) if is_final else ([], 1))
+
+
+@pytest.mark.parametrize("reason", [overload.QUEUE_FULL, DISKS_FULL])
+def test_a_write_is_never_reported_refused_after_an_uncertain_attempt(rig, reason):
     rig.send("put")
     asked(rig.world)[0].down()
     while not rig.answers:
         for node, request in rig.sent():
             assert request.timeout_ms > 0
-            node.say(Unavailable(request.id, overload.QUEUE_FULL))
+            node.say(Unavailable(request.id, reason))
         rig.world.run(0.02)
     assert [type(each) for each in rig.answers] == [OutcomeUnknown]
 

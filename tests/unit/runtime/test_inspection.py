@@ -29,6 +29,7 @@ from runtime.objects.directory import DirectoryStore
 from runtime.process.platform import Platform
 from storagenode.data_directory import Peer
 from storagenode.serving.inspections import Inspections
+from storagenode.serving.roster import Roster
 from tests.support.ports import free_ports
 
 PLATFORM = Platform(now=time.monotonic, wall_clock=time.time, random_bytes=bytes)
@@ -79,7 +80,7 @@ class Cluster(AsyncExitStack):
 
     async def node(self, name, features=INSPECTIONS):
         book = SimpleNamespace(known=lambda: self.peers, given_up=set())
-        relay = Inspections(book, inspector_of(name).take)
+        relay = Inspections(book, inspector_of(name).take, Roster(float))
         end = self.ends[name] = End(relay.take, relay.accept, relay.forget)
         hello = Hello(
             PROTOCOL_VERSION, "c", "storagenode", f"{name}.1", name, "az", features=features

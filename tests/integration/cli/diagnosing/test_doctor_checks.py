@@ -19,6 +19,7 @@ from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine
 from cli.diagnosing.doctor.showing import as_json, as_text
 from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from cli.up.cluster_file import ClusterFileError
+from proto import admin_pb2
 from runtime.inspection import asking
 from runtime.inspection.asking import NOT_INSPECTED, SILENT, ClockReading, Process
 from runtime.inspection.checkup.measurements import (
@@ -34,6 +35,9 @@ DAY_S, YEAR_S = 86_400, 365 * 86_400
 DISK = Disk("ext4", 100, 50, (0.001,) * 50)
 ENDPOINT = Certificate("endpoint", "own", 100 * DAY_S, YEAR_S)
 AUTHORITY = Certificate("cluster", "authority", 100 * DAY_S, YEAR_S)
+FULL = admin_pb2.Health(
+    problems=[{"is_fault": True, "cause": "the disks are full", "next_step": "Enlarge them."}]
+)
 TABLE = TableFacts("orders", True, True, 60.0)
 WRITERS = (0, 1, 2, 5, 6)
 
@@ -65,6 +69,7 @@ def sound():
     facts = CatalogFacts(
         cluster_version=NEWEST,
         is_healthy=True,
+        health=admin_pb2.Health(summary="all is served").SerializeToString(),
         is_encrypted=True,
         is_encryption_complete=True,
         tables=(TABLE,),
@@ -149,6 +154,7 @@ FAULTS = [
     (measures(1, machine="n0"), "machines", "", "n0, n1 share a machine"),
     (reports(1, process=Process("storagenode", "n1", "az0", "at1")), "zones", "", "2 zones"),
     (lambda cluster: cluster.reports.pop(), "redundancy", "", "only one admin"),
+    (catalog(health=FULL.SerializeToString()), "health", "", "the disks are full"),
     (catalog(is_healthy=False), "partitions", "", "lacks a replica"),
     (catalog(is_encrypted=False), "encryption", "", "not encrypted"),
     (catalog(is_encryption_complete=False), "encryption", "", "plain text"),

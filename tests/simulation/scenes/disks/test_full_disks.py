@@ -127,6 +127,7 @@ def test_three_empty_nodes_take_the_new_tables_and_relieve_three_full_ones(scene
     scene.assert_nothing_moves()
     assert scene.write_once("old") == 503
     assert "short of disk space: s0, s1, s2;" in scene.status()
+    assert "FAULT: the disks of s0, s1, s2 are full" in scene.status()
     scene.join("az0", "az1", "az2")
     for number in range(6):
         create(scene.cluster, f"new{number}", Tags=[{"Key": "quorate:partitions", "Value": "1"}])
@@ -134,7 +135,30 @@ def test_three_empty_nodes_take_the_new_tables_and_relieve_three_full_ones(scene
     scene.until(lambda: not scene.held_by(*scene.first))
     scene.assert_nothing_moves()
     assert scene.write_once("old") == 200
+    assert ": healthy" in scene.status()
     assert contents(scene.cluster, "old") == ITEMS
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["full first", "full last"])
+def test_a_transaction_that_meets_full_disks_says_so_at_once_and_leaves_nothing(scene, order):
+    """The other table has space, so its partition may have prepared when the full one refuses."""
+    for node in scene.first:
+        node.set_free_space(FULL)
+    scene.assert_nothing_moves()
+    roomy = scene.join("az0", "az1", "az2", free_bytes=int(1.05 * RESERVE))  # too little for a move
+    create(scene.cluster, "new", Tags=[{"Key": "quorate:partitions", "Value": "1"}])
+    assert (scene.held_by(*roomy), scene.write_once("new")) == (3, 200)
+    item, answers, began = {"pk": {"S": "k0"}, "v": {"N": "7"}}, [], scene.world.now
+    puts = [{"Put": {"TableName": name, "Item": item}} for name in ("old", "new")[::order]]
+    scene.cluster.routers[0].call(
+        "TransactWriteItems", {"TransactItems": puts}, lambda *answer: answers.append(answer)
+    )
+    scene.until(answers.__len__)
+    assert answers[0][0] == 503
+    assert "disks of the storage nodes are full" in str(answers[0][1])
+    assert scene.world.now - began < 0.5
+    assert (contents(scene.cluster, "old"), contents(scene.cluster, "new")) == (ITEMS, {"k0": 0})
+    assert scene.write_once("new") == 200, "its item is not locked"
 
 
 def test_a_lost_replica_is_replaced_although_another_one_is_on_an_exhausted_disk(scene):

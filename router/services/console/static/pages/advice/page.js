@@ -137,7 +137,7 @@ function Nodes({ nodes }) {
   const full = (node) => (node.full_in_s == null ? known(node.growth_bytes_day, () => "not filling") : left(node.full_in_s));
   const columns = [
     { title: "Node", cell: (node) => node.name },
-    { title: "Headroom", isNumber: true, cell: (node) => known(node.busy, (busy) => percent(1 - busy)) },
+    { title: "Idle CPU", isNumber: true, cell: (node) => known(node.busy, (busy) => percent(1 - busy)) },
     { title: "Data", isNumber: true, cell: (node) => known(node.stored_bytes, bytes) },
     { title: "Free", isNumber: true, cell: (node) => known(node.free_bytes, bytes) },
     { title: "Disk full in", isNumber: true, cell: full },

@@ -70,14 +70,14 @@ function Finding({ level, title, remedy, command, table, link = table && [href([
 function Health({ cluster, findings }) {
   const levels = findings.map(({ level }) => level);
   const tone = levels.includes("bad") ? "bad" : levels.includes("warn") || !cluster.is_healthy ? "warn" : "good";
-  const title = { good: "All is well", warn: "Something needs attention", bad: "Part of the cluster is down" }[tone];
-  const whole = cluster.nodes.length === 1
-    ? "The storage node answers. It holds the only copy of the data."
-    : "Every node answers, and every partition has a leader and all its replicas.";
+  const title = !cluster.is_healthy ? "Not healthy" : tone === "good" ? "All is well" : "Something needs attention";
+  const alone = cluster.nodes.length === 1 ? " The storage node holds the only copy of the data." : "";
+  // An admin of 1.0.0rc2 sends no summary.
+  const summary = cluster.summary && `${cluster.summary[0].toUpperCase()}${cluster.summary.slice(1)}.${alone}`;
   return html`<section class="card">
     <div class="verdict ${tone}" role="status">
       <h2>${title}</h2>
-      <span class="muted">${tone === "good" && whole}</span>
+      <span class="muted">${summary}</span>
       ${cluster.jobs > 0 && html`<a href=${href(["activity"])}>${plural(cluster.jobs, "job")} running</a>`}
     </div>
     ${findings.length > 0 && html`<ul class="findings">${findings.map((finding) => html`<${Finding} ...${finding} />`)}</ul>`}
