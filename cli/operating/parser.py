@@ -52,8 +52,8 @@ def add_status(commands: Commands) -> None:
     """Add `quorate status` to the subcommands."""
     status = commands.add_parser(
         "status",
-        help="say whether the cluster is healthy, and show its processes and tables",
-        description="Say whether reads, writes and triggers are served, and if not, why. Show processes and tables."
+        help="show health, processes and tables",
+        description="Say whether reads, writes and triggers are served, and if not, why."
         " Exit code 0: healthy. 3: not healthy. 1: no admin answers.",
     )
     status.set_defaults(run=_status)

@@ -6,7 +6,7 @@ from typing import Final
 from proto.wire.messages import Message, Unavailable
 
 DISKS_FULL: Final = "the disks are full"
-"""The reason of an `Unavailable` that no other replica would answer differently. Other releases compare the text."""
+"""The reason of an `Unavailable` that every replica would give. Other releases compare the text."""
 CLIENT_MESSAGE: Final = (
     "The disks of the storage nodes are full. Delete tables or items, or enlarge the disks."
 )

@@ -99,10 +99,12 @@ def assert_every_write_names_the_full_disks(cluster, dax_url):
     transaction = dynamodb_pb2.TransactWriteItemsRequest()
     for name in ("orders", "stock"):
         put = transaction.transact_items.add().put
-        put.table_name, put.item["pk"].s = name, "a"
-    with grpc.insecure_channel(cluster.grpc, options=CHANNEL_OPTIONS) as channel:
-        with pytest.raises(grpc.RpcError, match=CLIENT_MESSAGE):
-            dynamodb_pb2_grpc.DynamoDBStub(channel).TransactWriteItems(transaction, timeout=60)
+        put.table_name, put.item.attributes["pk"].s = name, "a"
+    with (
+        grpc.insecure_channel(cluster.grpc, options=CHANNEL_OPTIONS) as channel,
+        pytest.raises(grpc.RpcError, match=CLIENT_MESSAGE),
+    ):
+        dynamodb_pb2_grpc.DynamoDBStub(channel).TransactWriteItems(transaction, timeout=60)
     client.delete_item(TableName="orders", Key=ITEM)
     assert client.scan(TableName="stock", ConsistentRead=True)["Items"] == []
 

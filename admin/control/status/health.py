@@ -326,9 +326,12 @@ def _of_upgrade(facts: Facts, processes: Iterable[admin_pb2.Process]) -> Iterato
         for report in [facts.reports.get(node.node_id, "")]
     }
     waits_for = "; ".join(obstacles(versions)[:NAMES_SHOWN_MAX])
+    needs_operator = len(releases) > 1 or None in versions.values()
     yield Problem(
-        cause="an upgrade is half done" if len(releases) > 1 else "an upgrade has not ended yet",
-        effect="Requests are served. What the new release adds waits, and the upgrade can still be undone.",
-        next_step="Upgrade every process, and start or decommission the storage nodes that are down.",
+        cause="an upgrade is half done" if needs_operator else "an upgrade has not ended yet",
+        effect="It disturbs no request. What the new release adds waits for its end.",
+        next_step="Upgrade the other processes, and start or decommission the storage nodes that are down."
+        if needs_operator
+        else "Wait. It then ends by itself, and can no longer be undone.",
         detail=f"It waits, because {waits_for}" * bool(waits_for),
     )

@@ -187,7 +187,9 @@ def test_a_process_that_takes_no_questions_passes_nothing():
     diagnosis = judged(reports(0, error=NOT_INSPECTED, clock=None, measurements=None, listing=None))
     of_others = {"partitions", "zones", "redundancy", "https", "encryption", "backups", "recovery"}
     of_nodes = (
-        set(CHECKS) - of_others - {"deletion-protection", "strong-tables", "limits", "version"}
+        set(CHECKS)
+        - of_others
+        - {"deletion-protection", "strong-tables", "limits", "version", "health"}
     )
     assert states(diagnosis) == dict.fromkeys(of_nodes, "unchecked")
     assert diagnosis.exit_code == 3
@@ -237,7 +239,7 @@ def test_foreign_text_is_only_in_details_and_cannot_steer_a_terminal():
 def test_processes_with_the_same_finding_share_a_line():
     text = as_text(judged(*(measures(number, is_insecure=True) for number in (0, 3))))
     assert "n0, r3: it runs with --insecure\n" in text
-    assert text.endswith("21 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
+    assert text.endswith("22 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
 
 
 def test_a_node_times_a_few_peers_and_one_of_each_zone():
