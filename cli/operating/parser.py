@@ -19,7 +19,7 @@ from cli.connecting.flags import (
     is_deployed,
 )
 from cli.up.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
-from runtime.settings.flags import FlagParser, seconds, selecting, whole_number
+from runtime.settings.flags import FlagParser, seconds, selecting, typed_only, whole_number
 
 Commands: TypeAlias = "argparse._SubParsersAction[FlagParser]"
 
@@ -290,8 +290,10 @@ def add_partitions(commands: Commands) -> None:
             default="",
             help="show only this table's partitions",
         )
-    partitions.add_argument(
-        "--replicas", action="store_true", help="show each replica's node, role, term and lag"
+    typed_only(
+        partitions.add_argument(
+            "--replicas", action="store_true", help="show each replica's node, role, term and lag"
+        )
     )
     top.add_argument("--once", action="store_true", help="show the list once, and exit")
     top.add_argument(

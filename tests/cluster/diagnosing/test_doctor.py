@@ -29,6 +29,7 @@ from tests.support.waiting import wait_until
 
 FIRST, SECOND, THIRD = NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 OF_THE_CATALOG = {
+    "health",
     "version",
     "encryption",
     "backups",
