@@ -18,6 +18,7 @@ from admin.control.cluster_backups.composition import ClusterBackups
 from admin.control.cluster_backups.listings import STATUS_FAILURES_MAX, troubled_archives
 from admin.control.cluster_backups.service import BackupMethods
 from admin.control.cluster_backups.subjects import failed_verifications
+from admin.control.diagnosis.audit_search import AuditSearch
 from admin.control.diagnosis.bundle import gather_parts
 from admin.control.diagnosis.service import bounded_timeout_s, diagnose
 from admin.control.diagnosis.slow_requests import SlowRequestReader
@@ -56,10 +57,8 @@ from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
 from admin.triggers.composition import TriggersFeature
 from catalog.rows import CATALOG_GROUP
-from datamodel.signatures.verification import SKEW_S_MAX
 from proto import admin_pb2, admin_pb2_grpc, control_pb2
 from runtime.archive.identity import noted_store
-from runtime.audit.table import TrailTable
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
@@ -101,7 +100,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         wall_clock: Callable[[], float],
         open_channel: Any = channels.open_channel,
         access: AccessService | None = None,
-        audit_table: TrailTable | None = None,
+        audit_search: AuditSearch | None = None,
         domain: FailureDomain = FailureDomain.HOST,
         *,
         admin_context: AdminContext,
@@ -146,7 +145,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         self._domain = domain
         self._deletion_pause_s = deletion_pause_s
         self._preferred_zone = preferred_zone
-        self._audit_table = audit_table
+        self._audit_search = audit_search
         self._wall_clock = wall_clock
         self._open_channel = open_channel
         self._catalog = catalog
@@ -530,18 +529,11 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
     async def ReadAuditTable(  # noqa: N802
         self, request: admin_pb2.ReadAuditTableRequest, context: Any
     ) -> AsyncIterator[admin_pb2.AuditEvents]:
-        """Read the audit trail from its table."""
-        if self._audit_table is None:
-            reason = "its audit trail goes to no table: name the trail's file, or pipe logs into `quorate audit -`"
-            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, reason)
-            return
-        latest_s = self._wall_clock() + SKEW_S_MAX  # a router's clock may be ahead
-        until_s = min(request.until_s or latest_s, latest_s)
-        try:
-            async for events in self._audit_table.read(request.since_s, until_s):
-                yield admin_pb2.AuditEvents(events=events)
-        except OSError as error:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
+        """Search the audit trail of all routers and admins."""
+        assert self._audit_search is not None, "every admin process has one"
+        async with aclosing(self._audit_search.read(request, context)) as pages:
+            async for page in pages:
+                yield page
 
     def _now_ms(self) -> int:
         return int(self._wall_clock() * 1000)

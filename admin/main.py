@@ -151,8 +151,10 @@ async def _serve(flags: argparse.Namespace) -> None:
     loop = asyncio.get_running_loop()
     lifetime = Lifetime()
     stop = lifetime.stop
-    platform, _ = with_inspector(_platform_of(flags), flags, ADMIN)
+    platform, inspector = with_inspector(_platform_of(flags), flags, ADMIN)
     admin = Admin(options_of(flags), replace(platform, restart=lifetime.restart))
+    for topic, answer in admin.trail_source.topics.items():
+        inspector.add(topic, answer)
     gc.set_threshold(*GC_THRESHOLDS)
     system.give_back_freed_memory(REUSED_BYTES_MAX)
     system.keep_heap_trimmed()

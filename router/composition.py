@@ -40,6 +40,7 @@ from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.identity import for_reader
 from runtime.audit.setup import NO_AUDIT, AuditOptions
+from runtime.audit.source import TrailSource
 from runtime.audit.trail import Trail
 from runtime.cluster.catalog import CatalogClient
 from runtime.encryption.forgeries import ForgeryCheck
@@ -212,6 +213,9 @@ class Router:
         self.auth_mode.subscribe(lambda _: access.mode_known.set())
         self._follow_regions(options)
         self._trail = self._open_trail(options, platform)
+        self.trail_source = TrailSource(
+            options.audit, self._trail, platform.wall_clock, options.audit_items
+        )
         self.follow_stream = partial(follow, services=services, readers=SharedReaders(services))
         self.add_region_service = partial(add_region_service, services)
         services.admission = Admission(

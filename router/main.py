@@ -181,6 +181,8 @@ async def _serve(flags: argparse.Namespace) -> None:
     platform, inspector = with_inspector(platform, flags, ROUTER)
     router = Router(options_of(flags), platform)
     inspector.add(slow_requests.TOPIC, router.slow_log.answer)
+    for topic, answer in router.trail_source.topics.items():
+        inspector.add(topic, answer)
 
     def is_ready() -> bool:
         return endpoints.is_listening and router.is_ready and not stop.is_set()

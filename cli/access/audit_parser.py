@@ -1,7 +1,9 @@
 """The flags of `quorate audit`."""
 
 import argparse
+from functools import partial
 
+from cli.base.failures import CommandFailed
 from cli.base.times import search_time_flag
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import FlagParser, whole_number
@@ -12,10 +14,10 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
     parser = commands.add_parser(
         "audit",
         help="search the audit trail",
-        description="Show the events that match all given filters, the oldest first. Without FILE, search the "
-        "trail of the cluster on --data-dir, or the table that the admin writes to.",
+        description="Show the events that match all given filters, the oldest first. Without FILE, search all "
+        "routers and admins, or a stopped cluster's --data-dir.",
     )
-    parser.set_defaults(run=_run)
+    parser.set_defaults(run=partial(_run, parser))
     parser.add_argument(
         "files",
         nargs="*",
@@ -36,9 +38,12 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
         "--user", metavar="WHO", help="a user, role, session, source identity, ARN or access key id"
     )
     parser.add_argument(
-        "--event", metavar="NAME", help="an operation, such as DeleteTable or Delete* (in quotes)"
+        "--event",
+        metavar="NAME",
+        help="an operation, such as Delete* (in quotes)",
     )
     parser.add_argument("--table", metavar="NAME", help="calls that name this table")
+    parser.add_argument("--key", metavar="KEY", help="an item of --table, as JSON")
     parser.add_argument(
         "--contains", metavar="TEXT", help="anywhere in the event: a key, an address, a request id"
     )
@@ -52,7 +57,14 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
     parser.add_argument("--json", action="store_true", help="whole events, one a line")
 
 
-def _run(flags: argparse.Namespace) -> int:
+def _run(parser: FlagParser, flags: argparse.Namespace) -> int:
     from cli.access.audit import search  # imports gRPC, which is slow
+    from cli.client.keys import parse_bare_key
 
-    return search(flags)
+    if flags.key is not None and not flags.table:
+        parser.error("--key needs --table")
+    try:
+        key = {} if flags.key is None else parse_bare_key(flags.key)
+    except CommandFailed as error:
+        parser.error(str(error))
+    return search(flags, {name: str(*value.values()) for name, value in key.items()})

@@ -6,6 +6,7 @@ A code of 0 means that nothing is missing, except what the operator has accepted
 from collections.abc import Iterable, Sequence
 
 from proto import admin_pb2
+from runtime.archive.verifications import PASSED, result_of
 
 
 def backup_exit_code(backup: admin_pb2.ClusterBackup) -> int:
@@ -20,10 +21,7 @@ def restore_exit_code(restore: admin_pb2.Restore) -> int:
 
 def verify_exit_code(results: Sequence[admin_pb2.Verified]) -> int:
     """Return 1 if a restore on an empty cluster would fail or lack something, or if nothing was read."""
-    return int(
-        all(each.table_name and not each.at_ms for each in results)
-        or any(each.problems or each.trouble or is_incomplete(each.omissions) for each in results)
-    )
+    return int(result_of(results) != PASSED)
 
 
 def is_incomplete(omissions: Iterable[admin_pb2.Omission]) -> bool:

@@ -135,6 +135,15 @@ def describe_verified(found: admin_pb2.Verified) -> str:
     return "\n  ".join([f"{what}: {state}", *found.problems, *later, *remarks])
 
 
+def describe_record(record: admin_pb2.Verification) -> str:
+    """Describe the record of one backup's verification in a line."""
+    what = f"{record.kind} {record.backup_name}".strip() or "the store"
+    what += f" ({record.backup_id})" * bool(record.backup_id)
+    what += f" of {record.table_name}" * bool(record.table_name)
+    when = record.ended or record.started
+    return f"{record.result.upper()}: {what} of cluster {record.cluster}, checked at {when}"
+
+
 def _remarks(listing: admin_pb2.BackupListing) -> Iterator[str]:
     yield from (describe_trouble(each) for each in listing.archives if each.trouble)
     if strong := some(each.table_name for each in listing.archives if each.is_strong):

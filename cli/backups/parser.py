@@ -157,6 +157,7 @@ def _add_listing(commands: Any) -> None:
         default="",
         help="what to verify (default: all backups, and all tables with recovery on)",
     )
+    parser.add_argument("--latest", action="store_true", help="verify the newest cluster backup")
     _add_from(parser)
     parser.add_argument(
         "--verify", default="", metavar="BACKUP|TABLE", help="the same as `verify BACKUP|TABLE`"
@@ -221,6 +222,8 @@ def _restore_fault(flags: argparse.Namespace) -> str:
 def _listing_fault(flags: argparse.Namespace) -> str:
     if flags.verb and flags.verify:
         return "give only one of verify and --verify"
+    if flags.latest and (not flags.verb or flags.target or flags.time):
+        return "--latest needs verify, without a name or --time"
     if flags.delete and (flags.verb or flags.verify or flags.cluster):
         return (
             "--delete goes with neither --verify nor --from: a cluster deletes only its own backups"

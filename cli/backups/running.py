@@ -21,6 +21,7 @@ from cli.backups.exit_codes import (
 )
 from cli.backups.listing import (
     describe_omission,
+    describe_record,
     describe_verified,
     mishaps,
     render_listing,
@@ -31,6 +32,7 @@ from cli.base.times import check_zone
 from cli.connecting.connection import AdminTarget, admin_stub
 from datamodel.plurals import counted
 from proto import admin_pb2
+from runtime.archive.verifications import PASSED
 from runtime.process.channels import LONG_CALLS
 
 TIMEOUT_S: Final = 600.0
@@ -69,6 +71,11 @@ def _merged(parts: Iterable[admin_pb2.BackupListing]) -> admin_pb2.BackupListing
     for part in parts:
         whole.MergeFrom(part)
     return whole
+
+
+def _attach(record: admin_pb2.Verification, results: Iterable[admin_pb2.Verified]) -> None:
+    for each in results:
+        each.verification.CopyFrom(record)
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,17 +256,51 @@ class _Command:
             target=self.flags.target or self.flags.verify,
             cluster=self.flags.cluster,
             at_ms=self._at_ms(),
+            is_latest=self.flags.latest,
+            with_records=True,
         )
-        results = []
-        with admin_stub(self.admin, LONG_CALLS) as stub:
-            for found in stub.VerifyBackup(request):
-                results.append(found)
-                if not self.flags.json:
-                    self._show(None, describe_verified(found))
+        results: list[admin_pb2.Verified] = []
+        record, first = (
+            None,
+            0,
+        )  # of the backup that is being read, and the place of its first result
+        try:
+            with admin_stub(self.admin, LONG_CALLS) as stub:
+                for found in stub.VerifyBackup(request):
+                    if not found.HasField("verification"):
+                        results.append(found)
+                        self._show_text(describe_verified(found))
+                    elif not (record := found.verification).ended:
+                        first = len(results)
+                    elif len(results) > first:
+                        _attach(record, results[first:])
+                        self._show_text(describe_record(record))
+        except (grpc.RpcError, KeyboardInterrupt) as error:
+            if record is None:
+                raise
+            is_shown = record.ended and len(results) > first
+            # A program that reads only the results must see a problem too.
+            reason = error.details() if isinstance(error, grpc.RpcError) else "interrupted"
+            results.append(admin_pb2.Verified(backup_name=record.backup_name, problems=[reason]))
+            if record.result != PASSED:
+                _attach(record, results[first:])
+            if not is_shown:
+                self._show_text(describe_record(record))
+            self._show_json(results)
+            raise
+        self._show_json(results)
+        if not results:
+            lacking = "no backups, and no tables with recovery on"
+            lacking = "no finished cluster backups" if request.is_latest else lacking
+            self._show_text(f"NOTHING IS VERIFIED: there are {lacking}")
+        elif record is None:
+            self.tell("the admin has an earlier release, so it has left no record of the result")
+        return verify_exit_code(results)
+
+    def _show_text(self, text: str) -> None:
+        if not self.flags.json:
+            self._show(None, text)
+
+    def _show_json(self, results: list[admin_pb2.Verified]) -> None:
         if self.flags.json:
             self._show([plain(each) for each in results])
-        elif not results:
-            self._show(
-                None, "NOTHING IS VERIFIED: there are no backups, and no tables with recovery on"
-            )
-        return verify_exit_code(results)

@@ -5,6 +5,7 @@
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
@@ -47,6 +48,24 @@ def parse_key(text: str, types: Mapping[str, str]) -> Item:
 def key_in(given: Mapping[str, Any], types: Mapping[str, str]) -> Item:
     """Return the normal key in a JSON object whose numbers are `Decimal`. Raises `CommandFailed`."""
     return {name: _value(given[name], name, kind) for name, kind in types.items()}
+
+
+def parse_bare_key(text: str) -> Item:
+    """Do as `parse_key` without a description of the table: the types follow from the JSON."""
+    with suppress(ValueError, ArithmeticError, RecursionError):
+        given = json.loads(text, parse_float=Decimal, parse_int=Decimal)
+        if isinstance(given, dict) and given:
+            json.dumps(list(given), ensure_ascii=False).encode()  # names must be valid Unicode
+            return parse_key(text, {name: _type_of(value) for name, value in given.items()})
+    raise CommandFailed('KEY is JSON such as {"pk": "a", "sk": 1} or {"pk": {"B": "AQ=="}}')
+
+
+def _type_of(value: object) -> str:
+    if isinstance(value, dict) and list(value) in (["S"], ["N"], ["B"]):
+        return str(next(iter(value)))
+    if not isinstance(value, str | Decimal):
+        raise ValueError(value)  # noqa: TRY004 - it is the user's text that is wrong
+    return "S" if isinstance(value, str) else "N"
 
 
 def _value(given: Any, name: str, kind: str) -> AttributeValue:

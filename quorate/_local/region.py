@@ -4,7 +4,7 @@ import argparse
 import asyncio
 import logging
 import os
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -15,6 +15,7 @@ import admin.main
 import router.main
 import storagenode.main
 from admin.composition import Admin
+from admin.control.diagnosis.audit_search import Writer
 from admin.control.diagnosis.slow_requests import Reports
 from catalog.access_rows import AuthMode
 from catalog.global_tables.locked_replicas import lock_in
@@ -169,6 +170,8 @@ class Region(Cluster):
         self.router = Router(options, replace(self._platform, registry=CollectorRegistry()))
         self.catalog_copies.append(self.router.catalog)
         self.admin.api.slow_requests.ask_routers = self._ask_router
+        writers = [Writer.at_hand(ROUTER, NAME, self.router.trail_source)]
+        self.admin.audit_search.others = lambda: nullcontext(writers)
         self.dispatch = self.router.dispatch
         if self._flags.lenient:
             self.dispatch = partial(dispatch_leniently, self.dispatch)

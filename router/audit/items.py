@@ -9,6 +9,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from msgspec import json
+
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.api.operations import BY_NAME, Access
 from datamodel.api.requests.items import QueryInput
@@ -18,6 +20,7 @@ from datamodel.partiql import Delete, Exists, Insert, Select, Update, plan_keys,
 from router.access.permissions.item_keys import QueryKeys
 from router.context import Caller
 from runtime.audit.events import Attributes, Event
+from runtime.audit.items import table_name_in
 from runtime.streams.stream_ids import decode_iterator
 
 PARTS_MAX: Final = 100
@@ -43,30 +46,6 @@ class Part(NamedTuple):
     def table_name(self) -> str:
         """The name of its table."""
         return table_name_in(self.reference)
-
-
-class Selection:
-    """The tables that `--audit-items` names."""
-
-    def __init__(self, text: str) -> None:
-        self._entries = [entry.partition(":")[::2] for entry in text.split(",") if entry]
-
-    def __bool__(self) -> bool:
-        return bool(self._entries)
-
-    def has(self, part: Part) -> bool:
-        """Return whether the operator has asked for this part."""
-        name, excluded = part.table_name, "read" if part.is_write else "write"
-        return any(
-            only != excluded
-            and (name.startswith(table[:-1]) if table[-1] == "*" else name == table)
-            for table, only in self._entries
-        )
-
-
-def table_name_in(reference: str) -> str:
-    """Return the table's name from that name, or from an ARN or a resource id of the table or its parts."""
-    return reference.split("/", 2)[1] if "/" in reference else reference
 
 
 def parts_of(caller: Caller) -> list[Part]:
@@ -109,6 +88,27 @@ def _actions(choice: Any, table: str | None) -> Iterator[Part]:
             is_write = name not in ("Get", "ConditionCheck")
             reference = member.TableName if table is None else table
             yield Part(reference, member, is_write, name.removesuffix("Request"))
+
+
+def failures_of(caller: Caller, parts: list[Part], answer: bytes) -> list[str | None]:
+    """Return why each part has not been done, in a batch that has succeeded as a whole."""
+    if caller.operation == "BatchExecuteStatement" and b'"Error"' in answer:
+        answers = zip(caller.request.Statements, json.decode(answer)["Responses"], strict=True)
+        codes = {id(member): each.get("Error", {}).get("Code") for member, each in answers}
+        return [codes[id(member)] for _, member in getattr(caller, "statements", ())]
+    if caller.operation == "BatchWriteItem" and answer and b'"UnprocessedItems":{}' not in answer:
+        left, tables = json.decode(answer)["UnprocessedItems"], caller.services.catalog.view.tables
+
+        def is_left(part: Part) -> bool:
+            if (table := tables.get(part.table_name)) is None:
+                return False
+            key = _key(_keyed(part.member, table)[0], table.key_schema)
+            members = (each for write in left.get(part.reference, ()) for each in write.values())
+            items = (each.get("Item") or each.get("Key") for each in members if each)
+            return any(_key(item, table.key_schema) == key for item in items)
+
+        return ["Unprocessed" if is_left(part) else None for part in parts]
+    return [None] * len(parts)
 
 
 def describe_part(part: Part, table: TableDescription | None) -> Event:

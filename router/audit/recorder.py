@@ -15,7 +15,7 @@ from datamodel.errors import AccessDeniedError, DynamoDBError
 from datamodel.protocols.errors import status_and_code
 from router.access.long_calls import LongCall
 from router.access_control import REPORT_INTERVAL_S, AccessControl
-from router.audit.items import Part, Selection, describe_part, parts_of, table_name_in
+from router.audit.items import Part, describe_part, failures_of, parts_of
 from router.context import Caller
 from router.services.table import SERVICES, Audit, AwsService, service_of
 from runtime.audit.events import (
@@ -27,6 +27,7 @@ from runtime.audit.events import (
     unknown_identity,
     user_identity,
 )
+from runtime.audit.items import Selection, table_name_in
 from runtime.audit.trail import Trail
 
 REPORTED_MAX: Final = 1000
@@ -73,9 +74,9 @@ class Recorder:
             return
         if caller.operation in _ITEM_OPERATIONS:
             parts = parts_of(caller)
-            if not any(map(self._selection.has, parts)) and not self._is_new_refusal(caller, error):
+            if not any(map(self._is_selected, parts)) and not self._is_new_refusal(caller, error):
                 return
-            fields = self._item_fields(caller, parts)
+            fields = self._item_fields(caller, parts, answer)
         else:
             service, name = _service_and_name(caller)
             is_frequent = service is _REPLICATION or name in service.audit.data_operations
@@ -102,11 +103,15 @@ class Recorder:
             self._reported.add(report)
         return is_new
 
-    def _item_fields(self, caller: Caller, parts: list[Part]) -> Event:
+    def _is_selected(self, part: Part) -> bool:
+        return self._selection.has(part.table_name, is_write=part.is_write)
+
+    def _item_fields(self, caller: Caller, parts: list[Part], answer: bytes) -> Event:
         tables = caller.services.catalog.view.tables
         described = [
-            describe_part(part, tables.get(part.table_name) if self._selection.has(part) else None)
-            for part in parts
+            describe_part(part, tables.get(part.table_name) if self._is_selected(part) else None)
+            | {"errorCode": failure}
+            for part, failure in zip(parts, failures_of(caller, parts, answer), strict=False)
         ]
         parameters: Any = described[0] if described else None
         if described and ("Batch" in caller.operation or "Transact" in caller.operation):

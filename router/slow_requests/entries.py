@@ -8,8 +8,8 @@ from itertools import chain
 from typing import Final
 
 from catalog.tables.system_tables import TOKENS_TABLE
-from router.audit.items import table_name_in
 from router.context import Caller
+from runtime.audit.items import table_name_in
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.timeline import Cause, Timeline, Wait
 from runtime.inspection.slow_requests import AskedPartition, LongWait, SlowRequest, Spent

@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from math import inf
 from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
@@ -32,7 +33,7 @@ RETRY_S: Final = 1.0
 WARNING_INTERVAL_S: Final = 10.0
 """The least time between two warnings of a kind, and between two `EventsDropped` events."""
 STOP_WAIT_S: Final = 2.0
-"""How long a process that stops waits for the destination."""
+"""How long a process that stops, or is searched, waits for the destination."""
 
 
 class Entry(NamedTuple):
@@ -48,7 +49,11 @@ Sink: TypeAlias = Callable[[Sequence[Entry]], Awaitable[None]]
 
 
 class Trail:
-    """The audit trail of one process. All methods run on the loop's thread."""
+    """The audit trail of one process. All methods run on the loop's thread.
+
+    Attributes:
+        first_written_s: The `eventTime` of the first event that was written; infinite until then.
+    """
 
     def __init__(
         self,
@@ -59,6 +64,7 @@ class Trail:
         account_id: str,
         queue_bytes_max: int = QUEUE_BYTES_MAX,
     ) -> None:
+        self.first_written_s = inf
         self._sink = sink
         self._platform = platform
         self._process = process
@@ -66,6 +72,7 @@ class Trail:
         self._queue_bytes_max = queue_bytes_max
         self._queue: deque[Entry] = deque()
         self._queued_bytes = 0
+        self._written_count = 0
         self._unreported: dict[
             str, int
         ] = {}  # dropped events by name; only known operations have one
@@ -125,6 +132,15 @@ class Trail:
         self._dropped.inc()
         self._warn("audit events are dropped", dropped=sum(self._unreported.values()))
 
+    async def flush(self) -> int:
+        """Wait for what is queued now, for `STOP_WAIT_S` at most. Return how many events the trail lacks."""
+        wanted = self._written_count + len(self._queue)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(STOP_WAIT_S):
+                while self._written_count < wanted:  # noqa: ASYNC110 - rare, and writes pay nothing for it
+                    await asyncio.sleep(GATHER_S)
+        return max(wanted - self._written_count, 0) + sum(self._unreported.values())
+
     async def stop(self) -> None:
         """Write what is queued, for `STOP_WAIT_S` at most, and log how many events are left."""
         if self._reporting is not None:
@@ -177,6 +193,8 @@ class Trail:
             for _ in batch:
                 self._queued_bytes -= len(self._queue.popleft().line)
             self._written.inc(len(batch))
+            self._written_count += len(batch)
+            self.first_written_s = min(self.first_written_s, batch[0].time_s // 1)
 
     def _next_batch(self) -> list[Entry]:
         batch: list[Entry] = []

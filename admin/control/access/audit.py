@@ -10,6 +10,7 @@ from admin.control.access.gate import AdminCall
 from catalog.access_rows import AuthMode
 from datamodel.errors import DynamoDBError
 from datamodel.signatures.claims import read_claim
+from proto import admin_pb2
 from runtime.audit.events import (
     OWN_SOURCE,
     TEXT_LENGTH_MAX,
@@ -57,7 +58,7 @@ def record_call(trail: Trail, records_while_open: bool, call: AdminCall) -> None
         return
     request = call.request
     parameters = details(MessageToDict(request) if isinstance(request, Message) else request)
-    if parameters and call.method in (*_OF_THE_PAST, "Erase"):
+    if parameters and call.method in (*_OF_THE_PAST, "Erase", "ReadAuditTable"):
         parameters = {name: each for name, each in parameters.items() if name not in _KEYS_OF_ITEMS}
     event = {
         "userIdentity": _identity(call),
@@ -95,6 +96,24 @@ class Recorder:
                 return
             self._seen.add(kind)
         record_call(self._trail, self._records_while_open, call)
+
+    def record_verification(
+        self, record: admin_pb2.Verification, mode: AuthMode, call: AdminCall | None
+    ) -> None:
+        """Record how the verification of one backup has ended. `call` is None for a scheduled one."""
+        if mode is AuthMode.OPEN and not self._records_while_open:
+            return
+        service = {"type": "AWSService", "invokedBy": OWN_SOURCE}
+        event = {
+            "eventType": "AwsServiceEvent",
+            "userIdentity": service if call is None else _identity(call),
+            "eventSource": OWN_SOURCE,
+            "eventName": "BackupVerification",
+            "sourceIPAddress": "" if call is None else call.source_ip,
+            "serviceEventDetails": details(MessageToDict(record)),
+            "readOnly": True,
+        }
+        self._trail.record(event)
 
 
 def _identity(call: AdminCall) -> Event:

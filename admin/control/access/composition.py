@@ -3,12 +3,13 @@
 from collections.abc import Awaitable, Callable
 
 from admin.control.access.audit import Recorder
-from admin.control.access.gate import Gate
+from admin.control.access.gate import Gate, running_call
 from admin.control.access.keeper import AccessKeeper
 from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import Rotation
 from admin.control.features import AdminContext, Feature
+from proto import admin_pb2
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
@@ -16,6 +17,7 @@ from runtime.access.keyring_watch import KeyringWatch
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import SecretCipher
 from runtime.audit.setup import AuditOptions
+from runtime.audit.source import TrailSource
 from runtime.audit.trail import Trail
 from runtime.process.access import AccessOptions
 from runtime.process.key_files import KeyPair
@@ -32,6 +34,7 @@ class AccessFeature(Feature):
         root_keys: Creates and replaces the root key.
         keeper: Provides the root key when one is needed, and changes the mode.
         gate: Checks the callers of the gRPC service.
+        trail_source: Lets this admin's audit trail be searched.
     """
 
     def __init__(
@@ -74,11 +77,18 @@ class AccessFeature(Feature):
             catalog, identities, region, platform.now, clock, options.stale_max_s
         )
         self.gate = Gate(mode, self._authenticator, region, account_id, clock, platform.registry)
-        self._trail = None
+        self._trail = self._recorder = None
         if (sink := audit.sink(catalog, context.client)) is not None:
             self._trail = Trail(sink, platform, context.name, region, account_id)
-            recorder = Recorder(self._trail, audit.records_while_open, platform.now)
-            self.gate.observers.append(recorder.observe)
+            self._recorder = Recorder(self._trail, audit.records_while_open, platform.now)
+            self.gate.observers.append(self._recorder.observe)
+        self.trail_source = TrailSource(audit, self._trail, clock)
+
+    def record_verification(self, record: admin_pb2.Verification) -> None:
+        """Write the record of a verification into the audit trail, if there is one."""
+        if self._recorder is not None:
+            call = None if record.is_scheduled else running_call()
+            self._recorder.record_verification(record, self.auth_mode.mode, call)
 
     async def stop(self) -> None:
         """Write the rest of the audit trail, and stop following the catalog."""

@@ -74,6 +74,11 @@ class AdminCall:
 _CURRENT: Final[ContextVar[AdminCall]] = ContextVar("admin call")
 
 
+def running_call() -> AdminCall | None:
+    """Return the call that this task serves, if it serves one."""
+    return _CURRENT.get(None)
+
+
 class Gate:
     """Authenticates and authorises the calls of the admin service.
 

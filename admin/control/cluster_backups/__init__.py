@@ -13,5 +13,5 @@ Read `catalog/fates.py` and `stored.py` first. Then:
                      `protection.py` says when it would open or revive something;
                      `services.py` and `functions.py` plan and add what is not a table
     a verification   `verifying.py` drafts the same plan for `empty_cluster.py`, and reads the items;
-                     `verification_pace.py` says how fast
+                     `verification_pace.py` says how fast, and `evidence.py` makes its record
 """

@@ -11,6 +11,7 @@ from admin.control.cluster_backups.backup_schedule import BackupSchedule
 from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.copying import Copier
 from admin.control.cluster_backups.empty_cluster import EmptyCluster
+from admin.control.cluster_backups.evidence import Evidence
 from admin.control.cluster_backups.planning import Planner
 from admin.control.cluster_backups.restore_jobs import RestoreJobs
 from admin.control.cluster_backups.verification_schedule import VerificationSchedule
@@ -20,6 +21,7 @@ from admin.control.jobs import Handler
 from catalog.cluster_backups.schedule import BackupPolicy
 from catalog.job_kinds import CLUSTER_BACKUP, RESTORE_ORDER, JobKind
 from catalog.tables.table_descriptions import MS_PER_DAY
+from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.encryption.table_keys import TableKeys
@@ -30,7 +32,7 @@ from runtime.triggers.store import TriggerStore
 class ClusterBackups(Feature):
     """The components that the service calls, the handlers of the two jobs, and the two schedules.
 
-    `auth_mode` returns this admin's mode.
+    `auth_mode` returns this admin's mode. `keep_record` gets the record of each verification that has ended.
     """
 
     def __init__(
@@ -41,6 +43,7 @@ class ClusterBackups(Feature):
         identities: Identities,
         table_keys: TableKeys,
         auth_mode: Callable[[], str],
+        keep_record: Callable[[admin_pb2.Verification], None],
         *,
         interval_s: float,
         retention_days: float | None,
@@ -69,10 +72,12 @@ class ClusterBackups(Feature):
         )
         self.planner = Planner(context, secret_cipher, identities, table_keys, auth_mode)
         empty_cluster = partial(EmptyCluster, context, secret_cipher, table_keys, tables, platform)
-        self.verifier = Verifier(context, secret_cipher, empty_cluster)
+        evidence = Evidence(context, keep_record)
+        self.verifier = Verifier(context, secret_cipher, empty_cluster, evidence)
         self.schedule = VerificationSchedule(
             context,
             self.verifier,
+            evidence,
             tables,
             interval_s=verify_interval_s,
             backup_interval_s=interval_s,

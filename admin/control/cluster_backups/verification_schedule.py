@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry, Gauge
 
 from admin.control.backups.composition import Backups
 from admin.control.cluster_backups.context import BackupContext
+from admin.control.cluster_backups.evidence import Evidence, unreadable
 from admin.control.cluster_backups.subjects import Subject, failed_subjects, subject_key, subjects
 from admin.control.cluster_backups.verification_pace import needed_rate, pace, sizes_of
 from admin.control.cluster_backups.verifying import Verifier
@@ -23,6 +24,7 @@ from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.backups.verifications import VerificationRow
 from catalog.cluster_backups.wording import UNREADABLE
 from datamodel.stored_times import is_in_future
+from proto import admin_pb2
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
 from runtime.objects.store import StoreError, StoreUnavailable
 
@@ -85,6 +87,7 @@ class VerificationSchedule(Reconciler):
         self,
         context: BackupContext,
         verifier: Verifier,
+        evidence: Evidence,
         tables: Backups,
         *,
         interval_s: float,
@@ -96,6 +99,7 @@ class VerificationSchedule(Reconciler):
         self.schedule = Schedule(lambda: min(POLL_S, self._every_s or POLL_S))
         self._context = context
         self._verifier = verifier
+        self._evidence = evidence
         self._tables = tables
         self._every_s = interval_s
         self._backup_interval_s = backup_interval_s
@@ -185,29 +189,38 @@ class VerificationSchedule(Reconciler):
         view = self._context.catalog.view
         self._reading, self._read_bytes = subject_key(subject), 0
         before = view.rows(VerificationRow).get(subject_key(subject))
+        had_failed = before is not None and bool(before.problems)
+        record, found = self._evidence.begin_scheduled(subject), None
         try:
             try:
-                problems = await self._read(subject)
+                read = await self._read(subject)
             except StoreError as error:
-                await self._verifier.record(subject, [f"{UNREADABLE}: {error}"])
+                found = unreadable(error)
+                await self._verifier.record(subject, found.problems)
                 return
-            if problems and subject_key(subject) not in subjects(view):
-                return  # it has expired, or was deleted, while it was read
-            await self._verifier.record(subject, problems)
-            if problems and before is not None and before.problems:
-                await self._copy_anew(subject, before, problems)
+            if read.problems and subject_key(subject) not in subjects(view):
+                record.problems.append("it has expired, or was deleted, while it was being read")
+                return
+            found = read
+            await self._verifier.record(subject, found.problems)
+            if found.problems and before is not None and had_failed:
+                await self._copy_anew(subject, before, found.problems)
         except (CatalogUnavailable, WriteConflict, NotYet) as error:
             log.debug("verification ended early", extra={"reason": str(error)})
         finally:
             self._reading = ""
+            if found is None:
+                self._evidence.end(record)
+            else:
+                self._evidence.end_scheduled(record, subject, found, had_failed=had_failed)
 
-    async def _read(self, subject: Subject) -> Sequence[str]:
+    async def _read(self, subject: Subject) -> admin_pb2.Verified:
         for pause_s in RETRY_S:
             try:
-                return await self._verifier.problems_of(subject, self._throttle)
+                return await self._verifier.read(subject, self._throttle)
             except StoreUnavailable:
                 await asyncio.sleep(pause_s)
-        return await self._verifier.problems_of(subject, self._throttle)
+        return await self._verifier.read(subject, self._throttle)
 
     async def _copy_anew(
         self, subject: Subject, before: VerificationRow, problems: Sequence[str]

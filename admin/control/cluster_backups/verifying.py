@@ -4,13 +4,23 @@ It drafts the restore's plan with the restore's own code (`drafting.py`), and th
 the store and the keys that such a cluster would have (`empty_cluster.py`).
 
 The outcome for this cluster's own backups is kept in the catalog, where status, console and metrics find it.
+The audit trail gets a record for each backup (`evidence.py`).
 """
 
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Container, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Container,
+    Iterator,
+    Sequence,
+)
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from functools import partial
+from typing import Final, TypeAlias
 
 from admin.control.backups.cuts import Lost, told
 from admin.control.cluster_backups import choice, stored
@@ -19,6 +29,7 @@ from admin.control.cluster_backups.choice import Archived, Holdings, Source
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from admin.control.cluster_backups.drafting import Drafter
 from admin.control.cluster_backups.empty_cluster import EmptyCluster
+from admin.control.cluster_backups.evidence import Evidence, judge
 from admin.control.cluster_backups.holdings import holdings_for, is_listed, parts_of_copy
 from admin.control.cluster_backups.kms_keys import read_key_copies, read_restorable_copy
 from admin.control.cluster_backups.listings import shown_omissions
@@ -49,6 +60,9 @@ VERIFIED_ELSEWHERE: Final = (
     "It is a strong table. The stretch cluster's admins verify the time since it became so."
 )
 
+Reading: TypeAlias = tuple[Subject | None, AsyncIterator[admin_pb2.Verified]]
+"""A backup, and the results of a reading that has not begun. There is no subject if there is nothing to read."""
+
 
 class Verifier:
     """Answers `VerifyBackup` in the admin that is asked, whether it acts or not."""
@@ -58,10 +72,12 @@ class Verifier:
         context: BackupContext,
         secret_cipher: SecretCipher,
         empty_cluster: Callable[[], EmptyCluster],
+        evidence: Evidence,
     ) -> None:
         self._context = context
         self._secret_cipher = secret_cipher
         self._empty_cluster = empty_cluster
+        self._evidence = evidence
 
     async def verify(
         self, request: admin_pb2.VerifyBackupRequest
@@ -70,23 +86,54 @@ class Verifier:
 
         What expires or is deleted meanwhile is not damaged. It is left out, or `NotFound` if the request names it.
         """
-        catalog = self._context.catalog
         holdings = await holdings_for(self._context, request.cluster, request.target)
-        offered = subjects(catalog.view) if holdings.is_own else {}
-        is_named = request.target or request.at_ms
-        if holdings.problems and not is_named:
-            yield admin_pb2.Verified(backup_name=holdings.store_prefix, problems=holdings.problems)
-        if problems := await self._problems_of_copies(
-            holdings.store_prefix, with_keys=not is_named
-        ):
-            yield admin_pb2.Verified(problems=problems)
-        results = self._read_named(holdings, request) if is_named else self._read_all(holdings)
-        async for subject, found in results:
-            is_whole = not (found.problems or found.omissions)
-            if is_whole or not await self._is_deleted(subject, holdings, offered):
-                yield found
-            elif is_named:
-                raise NotFound(f"{title_of(subject)} was deleted while it was being read")
+        offered = subjects(self._context.catalog.view) if holdings.is_own else {}
+        is_named = bool(request.target or request.at_ms or request.is_latest)
+        readings = [self._named(holdings, request)] if is_named else list(self._all(holdings))
+        shared = None  # the problems that every restore would meet
+        for subject, reading in readings or [(None, _each())]:
+            record = self._evidence.begin(holdings.store_prefix, subject)
+            try:
+                with self._evidence.kept(record):
+                    if request.with_records:
+                        yield admin_pb2.Verified(verification=record)
+                    if shared is None:
+                        shared = await self._shared_problems(holdings, request, is_named=is_named)
+                        for found in shared:
+                            yield found
+                    results, is_gone = list(shared), False
+                    async for found in reading:
+                        is_whole = not (found.problems or found.omissions)
+                        if is_whole or not await self._is_deleted(subject, holdings, offered):
+                            results.append(found)
+                            yield found
+                        else:
+                            is_gone = True
+                            break
+                    if subject is not None and is_gone:
+                        reason = f"{title_of(subject)} was deleted while it was being read"
+                        if is_named:
+                            raise NotFound(reason)
+                        record.problems.append(reason)
+                    else:
+                        judge(record, results)
+            except Exception:
+                if request.with_records:
+                    yield admin_pb2.Verified(verification=record)
+                raise
+            if request.with_records:
+                yield admin_pb2.Verified(verification=record)
+
+    async def _shared_problems(
+        self, holdings: Holdings, request: admin_pb2.VerifyBackupRequest, *, is_named: bool
+    ) -> list[admin_pb2.Verified]:
+        found, prefix = [], holdings.store_prefix
+        # What cannot be read may be the latest backup.
+        if holdings.problems and (request.is_latest or not is_named):
+            found.append(admin_pb2.Verified(backup_name=prefix, problems=holdings.problems))
+        if problems := await self._problems_of_copies(prefix, with_keys=not is_named):
+            found.append(admin_pb2.Verified(problems=problems))
+        return found
 
     async def _problems_of_copies(self, prefix: str, *, with_keys: bool) -> list[str]:
         """Read the copy of identities and policies, as every restore does, and those of KMS keys."""
@@ -100,9 +147,10 @@ class Verifier:
         return [each.text for each in remarks.omissions]
 
     async def _is_deleted(
-        self, subject: Subject, holdings: Holdings, offered: Container[str]
+        self, subject: Subject | None, holdings: Holdings, offered: Container[str]
     ) -> bool:
         """Whether a subject is gone: from the store if it is another cluster's, else from those once `offered`."""
+        assert subject is not None, "only a subject has results"
         if not holdings.is_own:
             return not await is_listed(self._context, holdings.store_prefix, subject)
         catalog, key = self._context.catalog, subject_key(subject)
@@ -112,9 +160,12 @@ class Verifier:
             await catalog.catch_up()
         return key not in subjects(catalog.view)
 
-    async def _read_named(
-        self, holdings: Holdings, request: admin_pb2.VerifyBackupRequest
-    ) -> AsyncIterator[tuple[Subject, admin_pb2.Verified]]:
+    def _named(self, holdings: Holdings, request: admin_pb2.VerifyBackupRequest) -> Reading:
+        if request.is_latest:
+            if request.target or request.at_ms:
+                raise Malformed("--latest goes with neither a name nor --time")
+            latest = max(holdings.cluster_backups, key=lambda row: row.at_us, default=None)
+            return latest, _each() if latest is None else self._read_whole(holdings, latest)
         target = request.target
         whole = holdings.cluster_backup(target)
         archived = [each for each in holdings.archives if each.table.name == target]
@@ -134,31 +185,25 @@ class Verifier:
                     f"the store has no state of {target} at that time; `quorate backups` shows the times"
                 )
             if request.at_ms:
-                yield newest.row, await self._read_table(holdings, source)
-            else:
-                found = await self._read_archive(holdings, newest)
-                yield newest.row, await self._kept(holdings, newest.row, found)
-        elif whole is not None:
-            async for found in self._read_whole(holdings, whole):
-                yield whole, found
-        else:
-            source = _backup(holdings, target)
-            assert source.backup is not None, "it was found by its name"
-            yield source.backup, await self._read_backup(holdings, source)
+                return newest.row, _each(partial(self._read_table, holdings, source))
+            return newest.row, _each(partial(self._read_and_keep_archive, holdings, newest))
+        if whole is not None:
+            return whole, self._read_whole(holdings, whole)
+        source = _backup(holdings, target)
+        return source.backup, _each(partial(self._read_backup, holdings, source))
 
-    async def problems_of(self, subject: Subject, throttle: Throttle) -> Sequence[str]:
+    async def read(self, subject: Subject, throttle: Throttle) -> admin_pb2.Verified:
         """Read one subject of this cluster, a cluster backup without its tables' items. Raises as `verify`."""
         holdings = Holdings(self._context.store_prefix, is_own=True)
         if isinstance(subject, ClusterBackupRow):
             found, _ = await self._try_cluster(subject, self._empty_cluster())
-            return _problems_of_whole(subject, found)
+            return admin_pb2.Verified(problems=_problems_of_whole(subject, found))
         if isinstance(subject, BackupRow):
-            source = choice.of_backup(holdings, subject)
-            return (await self._read_table(holdings, source, throttle)).problems
+            return await self._read_table(holdings, choice.of_backup(holdings, subject), throttle)
         table = self._context.catalog.view.tables_by_id.get(subject.table_id)
         if table is None:
-            return []
-        return (await self._read_archive(holdings, Archived(subject, table), throttle)).problems
+            return admin_pb2.Verified(table_name=subject.table_name)
+        return await self._read_archive(holdings, Archived(subject, table), throttle)
 
     async def record(self, subject: Subject, problems: Sequence[str]) -> None:
         """Keep an outcome in the catalog. Raises `CatalogUnavailable` or `WriteConflict`."""
@@ -183,23 +228,22 @@ class Verifier:
                 await self.record(subject, found.problems)
         return found
 
-    async def _read_all(
-        self, holdings: Holdings
-    ) -> AsyncIterator[tuple[Subject, admin_pb2.Verified]]:
+    def _all(self, holdings: Holdings) -> Iterator[Reading]:
         for archived in sorted(holdings.archives, key=lambda each: each.table.name):
-            found = await self._read_archive(holdings, archived)
-            await self._kept(holdings, archived.row if found.at_ms else None, found)
-            yield archived.row, found
+            yield archived.row, _each(partial(self._read_and_keep_archive, holdings, archived))
         wholes = {row.backup_id for row in holdings.cluster_backups}
         for row in holdings.backups:
             if row.cluster_backup not in wholes:
-                found = await self._read_backup(holdings, choice.of_backup(holdings, row))
-                found.backup_name = row.name
-                yield row, found
+                read = partial(self._read_backup, holdings, choice.of_backup(holdings, row))
+                yield row, _with_name(row.name, _each(read))
         for whole in holdings.cluster_backups:
-            async for found in self._read_whole(holdings, whole):
-                found.backup_name = whole.name
-                yield whole, found
+            yield whole, _with_name(whole.name, self._read_whole(holdings, whole))
+
+    async def _read_and_keep_archive(
+        self, holdings: Holdings, archived: Archived
+    ) -> admin_pb2.Verified:
+        found = await self._read_archive(holdings, archived)
+        return await self._kept(holdings, archived.row if found.at_ms else None, found)
 
     async def _read_whole(
         self, holdings: Holdings, row: ClusterBackupRow
@@ -346,6 +390,21 @@ class Verifier:
                 if key_id not in present
             )
         return found
+
+
+async def _each(
+    *reads: Callable[[], Awaitable[admin_pb2.Verified]],
+) -> AsyncIterator[admin_pb2.Verified]:
+    for read in reads:
+        yield await read()
+
+
+async def _with_name(
+    name: str, results: AsyncIterator[admin_pb2.Verified]
+) -> AsyncIterator[admin_pb2.Verified]:
+    async for found in results:
+        found.backup_name = name
+        yield found
 
 
 async def _find_archive(store: ObjectStore, prefix: str, table: TableDescription) -> None:

@@ -4,14 +4,17 @@ import os
 import re
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
+from functools import cache
+from json import loads
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, Raw, Struct, json
 
 from datamodel.errors import ServiceUnavailableError, ValidationError
-from runtime.audit.events import EVENT_BYTES_MAX
+from runtime.audit.events import EVENT_BYTES_MAX, encode_event
 from runtime.audit.files import generations
+from runtime.audit.items import hide_keys
 from runtime.audit.table import TrailTable
 from runtime.bulkheads.threads import MOUNTED_FILES
 
@@ -45,12 +48,20 @@ class TrailReader:
     """Reads the trail of one admin's `--audit`."""
 
     def __init__(
-        self, table: TrailTable | None, file: Path | None, latest_s: Callable[[], float]
+        self,
+        table: TrailTable | None,
+        file: Path | None,
+        latest_s: Callable[[], float],
+        may_scan: Callable[[str], bool],
     ) -> None:
-        """Create it with the trail's table or file, if it has either. No event is later than `latest_s`."""
+        """Create it with the trail's table or file, if it has either. No event is later than `latest_s`.
+
+        `may_scan` says whether the running call may know the keys of a table.
+        """
         self._table = table
         self._file = file
         self._latest_s = latest_s
+        self._may_scan = may_scan
 
     async def search(self, request: TrailRequest) -> dict[str, Any]:
         """The `source` (table, file, or empty if neither), `events`, and `next` unless the trail is exhausted.
@@ -67,12 +78,16 @@ class TrailReader:
             return {"source": "", "events": [], "next": ""}
         events: list[Raw] = []
         searched = size = 0
+        may_scan = cache(self._may_scan)
         try:
             async with aclosing(lines):
                 async for place, line in lines:
                     searched += len(line)
-                    if _matches(request, line):
-                        events.append(Raw(line))
+                    # Again without the hidden keys, or a match would confirm a guess of one.
+                    if _matches(request, line) and _matches(
+                        request, shown := _shown(line, may_scan)
+                    ):
+                        events.append(Raw(shown))
                         size += len(line)
                     is_full = len(events) >= EVENTS_MAX or size >= ANSWER_BYTES_MAX
                     if is_full or searched >= SEARCHED_BYTES_MAX:
@@ -82,6 +97,11 @@ class TrailReader:
         except OSError as error:
             raise ServiceUnavailableError(f"The audit trail cannot be read: {error}") from None
         return {"source": source, "events": events, "next": ""}
+
+
+def _shown(line: bytes, may_scan: Callable[[str], bool]) -> bytes:
+    event = loads(line)
+    return encode_event(event).rstrip() if hide_keys(event, may_scan) else line
 
 
 def _matches(request: TrailRequest, line: bytes) -> bool:

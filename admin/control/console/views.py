@@ -53,6 +53,7 @@ class Views(Feature):
         self,
         context: AdminContext,
         audit: AuditOptions,
+        may_scan: Callable[[str], bool],
         silent_for: Callable[[str], float],
         replicas: ReplicaGauges,
         triggers: Callable[[], Sequence[admin_pb2.Trigger]],
@@ -68,7 +69,9 @@ class Views(Feature):
         self._job_log = JobLog(catalog, history, context.acts, clock)
         keys = KeyReader(catalog, client)
         self._heat = Heat(catalog, nodes, keys, self._surveyor, history, self._job_log, clock)
-        trail = TrailReader(audit.table(catalog, client), audit.file, lambda: clock() + SKEW_S_MAX)
+        trail = TrailReader(
+            audit.table(catalog, client), audit.file, lambda: clock() + SKEW_S_MAX, may_scan
+        )
         self._overview: tuple[Survey | None, dict[str, Any]] = None, {}
         self.reconcilers = (self._heat, self._job_log)
         self.calls: dict[str, tuple[type[Struct], Callable[[Any, Relayed], Any]]] = {

@@ -4,7 +4,6 @@ import argparse
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from decimal import Decimal
 from itertools import chain, islice
 from typing import Any, Final, TextIO
 
@@ -15,7 +14,7 @@ from cli.base.signals import interruptible
 from cli.base.times import check_zone, read_time
 from cli.client import tables
 from cli.client.choosing import announce_writes, open_endpoint
-from cli.client.keys import parse_key
+from cli.client.keys import parse_bare_key
 from cli.client.moves import confirm_write
 from cli.client.replacing import replace_item
 from cli.client.staging import refuse_unmasked_past
@@ -172,22 +171,7 @@ class _Command:
 
 
 def _key(text: str) -> Item:
-    """Return the key that a user typed. Its types follow from its JSON, so the table need not be described."""
     try:
-        given = json.loads(text, parse_float=Decimal, parse_int=Decimal)
-        if isinstance(given, dict) and given:
-            json.dumps(list(given), ensure_ascii=False).encode()  # names must be valid Unicode
-            return parse_key(text, {name: _type_of(value) for name, value in given.items()})
-    except (ValueError, ArithmeticError, RecursionError):
-        pass
+        return parse_bare_key(text)
     except CommandFailed as error:
         raise _Usage(str(error)) from None
-    raise _Usage('KEY is JSON such as {"pk": "a", "sk": 1} or {"pk": {"B": "AQ=="}}')
-
-
-def _type_of(value: object) -> str:
-    if isinstance(value, dict) and list(value) in (["S"], ["N"], ["B"]):
-        return str(next(iter(value)))
-    if not isinstance(value, str | Decimal):
-        raise ValueError(value)  # noqa: TRY004 - it is the user's text that is wrong
-    return "S" if isinstance(value, str) else "N"

@@ -89,7 +89,7 @@ def test_every_call_reaches_the_table_once(tmp_path):
         operator = Operator(cluster)
         operator.create_table()
         operator.create_app()
-        assert "there is no table audit" in operator.run("audit", code=1)
+        assert "there is no table audit" in operator.run("audit", code=4)
         operator.client("dynamodb", STRANGER).create_table(
             TableName="audit",
             KeySchema=[

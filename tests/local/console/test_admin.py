@@ -87,7 +87,7 @@ async def test_the_trails_table_is_read_backwards_over_days_and_partitions(monke
         await table.write(
             [Entry(time_s=now_s + n * 10_000, event_id=str(n), line=line % n) for n in range(30)]
         )
-        reader, found, before = TrailReader(table, None, lambda: now_s + 400_000), [], ""
+        reader, found, before = TrailReader(table, None, lambda: now_s + 400_000, bool), [], ""
         while before or not found:
             page = await reader.search(TrailRequest(before=before))
             found += (int(json.loads(bytes(each))["eventName"]) for each in page["events"])

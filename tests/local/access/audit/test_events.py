@@ -225,7 +225,8 @@ def test_statements_show_no_literal_but_the_key(audited):
     assert [event["requestParameters"] for event in events] == [
         SHOWN | {"operation": "Insert"},
         {"tableName": "orders", "operation": "Select", "keys": [{"Id": "k1"}, {"Id": "k2"}]},
-        *[{"requestItems": [SHOWN | {"operation": "Update"}]}] * 2,
+        {"requestItems": [SHOWN | {"operation": "Update"}]},
+        {"requestItems": [SHOWN | {"operation": "Update", "errorCode": "AccessDenied"}]},
     ]
     assert events[-1]["additionalEventData"]["refused"] == "partly"
 

@@ -16,7 +16,7 @@ def lines(numbers):
 
 
 def search(path, **request):
-    found = asyncio.run(TrailReader(None, path, float).search(TrailRequest(**request)))
+    found = asyncio.run(TrailReader(None, path, float, bool).search(TrailRequest(**request)))
     return [int(json.loads(bytes(each))["eventName"]) for each in found["events"]], found["next"]
 
 
