@@ -89,6 +89,10 @@ class RequestContext:
         """The digest that the written item must have (`datamodel.expressions.digests`); empty if none is named."""
         return ""
 
+    def records_back(self) -> int:
+        """How many records before a shard's end a `LATEST` iterator is to begin; the console asks for some."""
+        return 0
+
     def table_uuid(self) -> str:
         """The TableId at which a paged read began (`router.paging.converted_order`); empty if unknown."""
         return ""

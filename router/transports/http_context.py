@@ -16,6 +16,7 @@ from router.transports.proxies import NO_PROXIES, Proxies
 
 REPEATS_MAX: Final = 32
 """The most earlier values of repeated headers that are kept. With more, a signature does not match."""
+_RECORDS_BACK_DIGITS_MAX: Final = 3
 _VERSION_DIGITS_MAX: Final = 18
 
 
@@ -134,6 +135,13 @@ class HttpContext(RequestContext):
     def item_digest(self) -> str:
         """The header `x-quorate-if-item`."""
         return self.header(DIGEST_HEADER.encode()).decode("latin-1")
+
+    def records_back(self) -> int:
+        """The header `x-quorate-records-back`. Raises `ValidationError` unless it is a number below 1,000."""
+        text = self.header(b"x-quorate-records-back") or b"0"
+        if not (text.isdigit() and len(text) <= _RECORDS_BACK_DIGITS_MAX):
+            raise ValidationError("The header x-quorate-records-back must be from 0 to 999")
+        return int(text)
 
     def table_uuid(self) -> str:
         """The header `x-quorate-table-id`."""

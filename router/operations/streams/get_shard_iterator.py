@@ -5,13 +5,14 @@ the service by the authors of ExtendDB in October and November 2026.
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 
 from catalog.tables.table_descriptions import INVALID
 from datamodel.api.requests.streams import GetShardIteratorInput
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.errors import ResourceNotFoundError, TrimmedDataAccessError, ValidationError
+from proto.wire.feed_messages import FeedPage
 from router.call import Call
 from router.streams.stream_access import Shard, find_shard, iterator_time_ms, look_for_stream, read
 from runtime.streams.stream_ids import (
@@ -27,6 +28,8 @@ _LEAST_S: Final = 0.0005
 """The earliest valid timestamp. Earlier ones round to zero milliseconds."""
 _AHEAD_S_MAX: Final = 1.0
 """How far in the future a time may lie: clocks differ."""
+_SEARCHED_BACK_MAX: Final = 50_000
+"""Positions before a shard's end at which the search for its newest records gives up."""
 
 
 async def handle(request: GetShardIteratorInput, call: Call) -> Mapping[str, Any]:
@@ -45,7 +48,7 @@ async def handle(request: GetShardIteratorInput, call: Call) -> Mapping[str, Any
     position = first
     match kind:
         case "LATEST":
-            position = shard.newest + 1
+            position = await _before_newest(shard, call.context.records_back(), call)
         case "AT_SEQUENCE_NUMBER" | "AFTER_SEQUENCE_NUMBER":
             assert request.SequenceNumber is not None, "checked before"
             position = parse_sequence_number(request.SequenceNumber, group)
@@ -118,22 +121,44 @@ def _check(shard: Shard, position: int) -> None:
         raise TrimmedDataAccessError
 
 
+async def _before_newest(shard: Shard, count: int, call: Call) -> int:
+    """Position of the first of a shard's newest `count` records; the shard's end if there are none.
+
+    Not every position has a record, so this reads stretches of doubling length, from the end backwards.
+    """
+    end = shard.newest + 1
+    lowest = max(shard.shard.first, shard.oldest, end - _SEARCHED_BACK_MAX)
+    found, length = [end], count
+    while len(found) <= count and end > lowest:
+        start = max(lowest, end - length)
+        found[:0] = [
+            record.position
+            async for page in _pages(shard, start, end, call)
+            for record in page.records
+            if record.position < end
+        ]
+        end, length = start, 2 * length
+    return found[-count - 1 :][0]
+
+
 async def _first_since(shard: Shard, timestamp_s: float, call: Call) -> int:
     """Position of the first record that is not older than a time."""
     position = max(shard.shard.first, shard.oldest)
     since_us = _milliseconds(timestamp_s) * 1000
-    # A page without records is not the end: it may be trimmed, or hold only writes that changed nothing.
-    while position <= shard.newest:
-        page = await read(
-            shard.part,
-            shard.group,
-            shard.shard.first,
-            position,
-            call.services,
-            call.deadline,
-        )
+    async for page in _pages(shard, position, shard.newest + 1, call):
         for record in page.records:
             if record.timestamp >= since_us:
                 return record.position
         position = page.position + 1
     return position
+
+
+async def _pages(shard: Shard, position: int, end: int, call: Call) -> AsyncIterator[FeedPage]:
+    """Read from `position` until `end` is reached. The last page may go beyond it."""
+    # A page without records is not the end: it may be trimmed, or hold only writes that changed nothing.
+    while position < end:
+        page = await read(
+            shard.part, shard.group, shard.shard.first, position, call.services, call.deadline
+        )
+        yield page
+        position = page.position + 1

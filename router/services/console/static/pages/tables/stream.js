@@ -59,11 +59,12 @@ function Records({ table }) {
   return html`<${Card} title="Newest records" actions=${html`<${Checkbox} label="Follow" value=${isLive}
     onChange=${follow} />`}>
     <${Loaded} of=${state}>
-      ${({ records, hasSkipped, unreadShards }) => html`
-        ${hasSkipped && html`<${Notice}>The stream has more records than this page can read. It has skipped some, and follows from the end.<//>`}
+      ${({ records, hasMissed, unreadShards }) => html`
+        ${hasMissed && html`<${Notice}>This page could not find the newest records, and follows from the end.
+          ${" "}A proxy must pass on the header <code>x-quorate-records-back</code>.<//>`}
         ${unreadShards > 0 && html`<${Notice}>This page follows ${SHARDS_MAX} shards, and leaves out ${plural(unreadShards, "more shard")}.<//>`}
         <${Table} label="Records" columns=${columns} rows=${records} rowKey=${({ eventID }) => eventID}
-          empty="No records yet. Changes of items appear here." />`}
+          empty=${`${hasMissed ? "" : "No records yet. "}Changes of items appear here.`} />`}
     <//>
     ${opened && html`<${Dialog} title="Record" isWide onClose=${() => setOpened(null)}><${LongCode}
       text=${writeJson(opened, "")} /><//>`}
