@@ -32,6 +32,8 @@ _FLAGS = (
 )
 _AXE = """async () => (await axe.run({resultTypes: ["violations"]})).violations.map(
     (found) => `${found.id}: ${found.nodes.map((node) => `${node.html} ${node.failureSummary}`).slice(0, 3)}`)"""
+_OUT_OF_VIEW = """() => [...document.querySelectorAll("[role=tab], .top nav a, td .actions > button")]
+    .filter((each) => each.getBoundingClientRect().right > innerWidth).map((each) => each.textContent)"""
 
 
 def find_browser() -> str | None:
@@ -119,10 +121,12 @@ class Console:
         assert not violations, "\n".join(violations)
 
     def check_telephone(self) -> None:
-        """Fail if what is shown now is wider than a telephone."""
+        """Fail if what is shown now is wider than a telephone, or a tab or a row's button is off its screen."""
         self.page.set_viewport_size(TELEPHONE)
         width = self.page.evaluate(
             "new Promise(requestAnimationFrame).then(() => document.documentElement.scrollWidth)"
         )
+        out_of_view = self.page.evaluate(_OUT_OF_VIEW)
         self.page.set_viewport_size(DESKTOP)
         assert width <= TELEPHONE["width"]
+        assert out_of_view == []

@@ -60,7 +60,9 @@ def overview_of(
         for table in rows
         if not table.is_remote
     ]
-    tables.sort(key=lambda table: (-table["load"], -table["size_bytes"], table["name"]))
+    tables.sort(
+        key=lambda table: (-(table["load"] or 0), -(table["size_bytes"] or 0), table["name"])
+    )
     return {
         "cluster_id": cluster_id,
         "is_healthy": is_healthy(health),
@@ -82,22 +84,30 @@ def overview_of(
         ],
         "tables": len(rows),
         "strong_tables": len(rows) - len(tables),
-        "totals": {name: sum(table[name] for table in tables) for name in totals_of(())},
+        "totals": {name: _sum([table[name] for table in tables]) for name in totals_of(())},
         "busiest": tables[:TABLES_SHOWN],
         "jobs": len(view.jobs),
     }
 
 
 def totals_of(partitions: Sequence[Figures]) -> dict[str, Any]:
-    """Sums over partitions. Entries of global indexes count as bytes, not as items."""
-    return {
-        "partitions": len(partitions),
+    """Sums over partitions. Entries of global indexes count as bytes, not as items.
+
+    Only leaders report sizes and writes, so the figures are None while a partition in service has no leader.
+    """
+    figures = {
         "item_count": sum(each.items for each in partitions if not (each.row and each.row.index)),
         "size_bytes": sum(each.size for each in partitions),
         "read_units_s": _rate(each.reads for each in partitions),
         "write_units_s": _rate(each.writes for each in partitions),
         "load": _rate(each.load for each in partitions),
     }
+    is_known = all(each.leader for each in partitions if each.is_in_service)
+    return {"partitions": len(partitions), **(figures if is_known else dict.fromkeys(figures))}
+
+
+def _sum(figures: Sequence[Any]) -> Any:
+    return None if None in figures else sum(figures)
 
 
 def _rate(rates: Iterable[float]) -> float:

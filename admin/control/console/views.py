@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import isfinite
 from typing import Annotated, Any
 
 from msgspec import Meta, Struct
@@ -57,6 +58,7 @@ class Views(Feature):
         silent_for: Callable[[str], float],
         replicas: ReplicaGauges,
         triggers: Callable[[], Sequence[admin_pb2.Trigger]],
+        deletion_pause_s: Callable[[], float],
     ) -> None:
         """Assemble the feature. `Surveyor` describes `silent_for`."""
         nodes, history, platform = context.nodes, context.history, context.platform
@@ -64,6 +66,7 @@ class Views(Feature):
         self._client = client = context.client
         self._stretch, self._region = context.stretch, context.region
         self._replicas, self._triggers = replicas, triggers
+        self._deletion_pause_s = deletion_pause_s
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
@@ -102,7 +105,8 @@ class Views(Feature):
                 now_ms=int(self._wall_clock() * 1000),
             )
             self._overview = survey, await over_all_partitions(self._catalog.view, show)
-        return self._overview[1]
+        pause_s = self._deletion_pause_s()
+        return self._overview[1] | {"deletion_pause_s": pause_s if isfinite(pause_s) else None}
 
     async def _heat_map(self, request: HeatRequest, relayed: Relayed) -> dict[str, Any]:
         if request.minutes not in STEPS_S:

@@ -113,6 +113,28 @@ def test_an_item_of_every_type_is_edited_and_copied_without_loss(console, dynamo
     assert stored(dynamodb, "edited") == [item, item | key(MARKUP, 2), added]
 
 
+def test_a_conflict_names_only_what_both_have_changed(console, dynamodb):
+    def item(city, visits):
+        return key("a") | {"home": {"M": {"city": {"S": city}}}, "visits": {"N": visits}}
+
+    create_table(dynamodb, "disputed", item("Bern", "1"))
+    dialog = dialog_of(console.open("items/disputed"), "Open a, 1")
+    console.allow_refusals()
+    field(dialog, "home.city").fill("Chur")
+    opened = "Somebody has changed what you edited since you opened the item."
+    for theirs, said in (
+        (item(MARKUP, "2"), f'{opened} home.city is now "{MARKUP}", not "Bern".'),
+        (key("a"), f'{opened} home.city was removed, and had been "Bern".'),
+        (None, "Somebody has deleted the item since you opened it."),
+    ):
+        if theirs:
+            dynamodb.put_item(TableName="disputed", Item=theirs)
+        else:
+            dynamodb.delete_item(TableName="disputed", Key=key("a"))
+        press(dialog, "Save")
+        expect(dialog.get_by_role("alert")).to_contain_text(f"{said} Nothing was saved.")
+
+
 def test_a_change_of_what_somebody_else_has_changed_is_refused(console, dynamodb):
     create_table(dynamodb, "contested", key("a") | {"stock": {"N": "5"}})
     page = console.open("items/contested")
@@ -122,10 +144,10 @@ def test_a_change_of_what_somebody_else_has_changed_is_refused(console, dynamodb
     theirs = key("a") | {"stock": {"N": "0"}}
     dynamodb.put_item(TableName="contested", Item=theirs)
     press(dialog, "Save")
-    expect(dialog.get_by_role("alert")).to_contain_text("Somebody has changed")
+    expect(dialog.get_by_role("alert")).to_contain_text("stock is now 0, not 5.")
     press(dialog, "Delete item")
     press(dialog, "Delete")
-    expect(dialog.last.get_by_role("alert")).to_contain_text("Deleted: 0 of 1")
+    expect(dialog.last.get_by_role("alert")).to_contain_text("is now 0, not 5. Deleted: 0 of 1")
     assert stored(dynamodb, "contested") == [theirs]
 
     press(dialog.last, "Cancel")

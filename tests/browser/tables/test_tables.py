@@ -104,6 +104,8 @@ def test_stream_and_backups(console, dynamodb):
     recovery = dynamodb.describe_continuous_backups(TableName="followed")
     assert "'RecoveryPeriodInDays': 7" in str(recovery)
     change(page, "Create backup", {"Backup name": "before"}, "Create")
+    expect(rows(page, "Backups")).to_contain_text("before")
+    console.check_telephone()
     change(page, "Restore before", {"New table": "from-backup"}, "Restore")
     expect(page.get_by_text("Active", exact=True)).to_be_visible()
     console.open("tables/followed?tab=backups")
@@ -114,6 +116,21 @@ def test_stream_and_backups(console, dynamodb):
     console.open("tables?tab=backups")
     change(page, "Delete backup before", {"Type before to confirm": "before"}, "Delete")
     assert dynamodb.list_backups(TableName="followed")["BackupSummaries"] == []
+
+
+def test_a_table_does_not_show_the_backups_of_a_deleted_one_with_its_name(console, dynamodb):
+    create_table(dynamodb, "reborn")
+    dynamodb.create_backup(TableName="reborn", BackupName="of-the-first")
+    dynamodb.delete_table(TableName="reborn")
+    create_table(dynamodb, "reborn")
+    page = console.open("tables/reborn?tab=backups")
+    expect(page.get_by_text("There are no backups.")).to_be_visible()
+    expect(page.get_by_text("1 backup of a deleted table with this name")).to_be_visible()
+    change(page, "Create backup", {"Backup name": "of-the-second"}, "Create")
+    expect(rows(page, "Backups")).to_contain_text("of-the-second")
+    page.get_by_role("link", name="All backups").click()
+    expect(rows(page, "Backups").filter(has_text="reborn")).to_have_count(2)
+    console.check_telephone()
 
 
 def test_hot_keys_and_metrics_show_known_traffic(console, dynamodb):

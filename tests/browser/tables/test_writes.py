@@ -103,6 +103,23 @@ def test_a_statement_on_its_way_is_neither_repeated_nor_left(console, dynamodb):
     assert stored(dynamodb, "awaited")[0]["n"] == {"N": "1"}
 
 
+def test_a_key_whose_answer_is_lost_is_not_passed_over(console, server):
+    def lose(route):
+        if "CreateAccessKey" not in (route.request.post_data or ""):
+            return route.fallback()
+        assert route.fetch().ok
+        return route.abort()
+
+    server.new_user("unanswered")
+    page = console.open("access/users/unanswered")
+    expect(rows(page, "Access keys")).to_have_count(1)
+    page.route("**/", lose)
+    press(page, "Create key")
+    expect(page.get_by_text("it may have taken effect")).to_be_visible()
+    expect(rows(page, "Access keys")).to_have_count(2)
+    assert "ERR_FAILED" in console.errors.pop()
+
+
 def test_a_double_click_confirms_nothing_and_makes_one_key(console, server, dynamodb):
     create_table(dynamodb, "clicked", key("a"))
     page = console.open("items/clicked")

@@ -10,7 +10,8 @@ export { server };
 export const endpoint = new URL("..", import.meta.url).href.slice(0, -1);
 
 const TIMEOUT_MS = 30_000;
-const SKEW_MS_MIN = 30_000;
+/** The header `Date` has whole seconds. A larger difference of clocks would distort the rate of the present minute. */
+const SKEW_MS_MIN = 2000;
 const HAS_ENDED = /^ExpiredToken/;
 const BAD_KEY = /^(UnrecognizedClient|InvalidClientTokenId|ExpiredToken|InvalidSignature|SignatureDoesNotMatch)/;
 
@@ -51,15 +52,16 @@ async function post(service, path, given, text, { signal, keepalive, session = c
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   let response;
   let answer;
+  let aheadMs;
   try {
     const signals = AbortSignal.any(signal ? [signal, timeout] : [timeout]);
     response = await fetch(endpoint + path, { method: "POST", headers, body, signal: signals, keepalive, cache: "no-store" });
+    aheadMs = Date.parse(response.headers.get("date")) - Date.now();
     answer = await response.text();
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new ApiError("NoAnswer", `The router at ${endpoint} does not answer.`);
   }
-  const aheadMs = Date.parse(response.headers.get("date")) - Date.now();
   if (!Number.isNaN(aheadMs)) server.aheadMs = Math.abs(aheadMs) > SKEW_MS_MIN ? aheadMs : 0;
   if (response.ok) return answer;
   const error = errorOf(response, answer);

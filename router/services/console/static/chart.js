@@ -1,5 +1,5 @@
 // A chart of values against time. The library is loaded when the first chart has something to show.
-import { clock, compact, time } from "./format.js";
+import { clock, compact, orUnknown, time } from "./format.js";
 import { html, useLayoutEffect, useRef, useState } from "./lib.js";
 import { Empty } from "./ui.js";
 
@@ -77,7 +77,7 @@ export function Chart({ label, times, series, format = compact, height = 170, em
       plot?.destroy();
     };
   }, [JSON.stringify(data), width, theme]);
-  const words = (value) => (value == null ? "–" : format(value));
+  const words = orUnknown(format);
   const summary = series.map(
     (each, i) => `${each.label}: latest ${words(known[i].at(-1))}, highest ${words(known[i].length ? Math.max(...known[i]) : null)}`,
   );

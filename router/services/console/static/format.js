@@ -6,21 +6,24 @@ const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignific
 const BYTE_UNITS = ["B", "KB", "MB", "GB", "TB", "PB"];
 const two = (number) => String(number).padStart(2, "0");
 
+/** Make a format show a dash for a figure that is not known, which must not pass for 0. */
+export const orUnknown = (format) => (number) => (number == null ? "–" : format(number));
+
 /** 12,345 */
-export const count = (number) => WHOLE.format(number);
+export const count = orUnknown((number) => WHOLE.format(number));
 /** 12.3K */
-export const compact = (number) => SHORT.format(Math.abs(number) < 1 ? Math.round(number * 100) / 100 : number);
+export const compact = orUnknown((number) => SHORT.format(Math.abs(number) < 1 ? Math.round(number * 100) / 100 : number));
 /** A share from 0 to 1 as 42%. */
-export const percent = (share) => `${Math.round(share * 100)}%`;
+export const percent = orUnknown((share) => `${Math.round(share * 100)}%`);
 /** 1 table, 2 tables */
 export const plural = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 
 /** 1.5 KB, in steps of 1,024 as DynamoDB counts. */
-export function bytes(number) {
+export const bytes = orUnknown((number) => {
   const step = Math.min(Math.floor(Math.log2(Math.max(number, 1)) / 10), BYTE_UNITS.length - 1);
   const value = number / 1024 ** step;
   return `${value.toFixed(step && value < 100 ? 1 : 0)} ${BYTE_UNITS[step]}`;
-}
+});
 
 /** Seconds in their largest unit: 45 s, 3 min, 5 h, 2 days. */
 export function duration(seconds) {

@@ -108,6 +108,9 @@ export function ErrorBox({ error, onRetry }) {
   </div>`;
 }
 
+/** What every write says whose error has `isOutcomeUnknown`, so that nobody repeats it blindly. */
+export const LostAnswer = () => html`<${Notice} tone="warn">An attempt got no clear answer, so it may have taken effect.<//>`;
+
 /** Shows a state of `useLoad`: `<${Loaded} of=${state}>${(data) => ...}<//>`. */
 export function Loaded({ of, children }) {
   return html`<${ErrorBox} error=${of.error} onRetry=${of.reload} />
@@ -300,7 +303,7 @@ export function Dialog({
       <h2 id=${id}>${title}</h2>
       <fieldset class="contents" role="none" disabled=${submit.isBusy}>${children}</fieldset>
       <${ErrorBox} error=${submit.error} />
-      ${isInDoubt && html`<${Notice} tone="warn">An attempt got no clear answer, so it may have taken effect.<//>`}
+      ${isInDoubt && html`<${LostAnswer} />`}
       ${question && html`<${DiscardQuestion} onKeep=${() => setQuestion(null)} onDiscard=${discard} />`}
       <div class="row end">
         ${submit.isBusy && html`<span class="muted" role="status">Waiting for the answer…</span>`}

@@ -63,7 +63,10 @@ def test_it_agrees_with_the_status_and_explains_all_ill_health():
             reports[node.node_id] = said if chance.random() < 0.95 else "no answer"
         found, expected = overview(reports), status(reports)
         assert found["is_healthy"] == expected.is_healthy == (not found["findings"])
-        assert found["totals"]["item_count"] == expected.tables[0].item_count
+        is_known = all(each.leader_node_id for each in expected.partitions if each.group)
+        assert found["totals"]["item_count"] == (
+            expected.tables[0].item_count if is_known else None
+        )
         assert [node["leaders"] for node in found["nodes"]] == [n.leaders for n in expected.nodes]
         healths.add(found["is_healthy"])
     assert healths == {True, False}

@@ -2,7 +2,7 @@
 import { endpoint, iam, server } from "../../api.js";
 import { time } from "../../format.js";
 import { html, useState } from "../../lib.js";
-import { Badge, Card, Code, Dialog, ErrorBox, Loaded, Notice, Table, useAction, useHold, useLoad } from "../../ui.js";
+import { Badge, Card, Code, Dialog, ErrorBox, Loaded, LostAnswer, Notice, Table, useAction, useHold, useLoad } from "../../ui.js";
 import { ACTIONS, CREATED, Confirm, changing, listAll } from "./parts.js";
 
 function LastUse({ AccessKeyId }) {
@@ -62,6 +62,7 @@ export function Keys({ UserName }) {
   return html`<${Card} title="Access keys" actions=${html`<button type="button"
     onClick=${() => create.run()}>Create key</button>`}>
     <${ErrorBox} error=${create.error} />
+    ${create.error?.isOutcomeUnknown && html`<${LostAnswer} />`}
     <${Loaded} of=${keys}>
       ${(rows) => html`<${Table} label="Access keys" columns=${columns} rows=${rows}
         rowKey=${({ AccessKeyId }) => AccessKeyId} empty="The user has no keys." />`}

@@ -65,7 +65,10 @@ export function Confirm({ label, look = "small", act, children, ...rest }) {
 
 /** Return a function that makes a call of IAM and then reloads `state`. */
 export const changing = (state) => async (operation, request) => {
-  const answer = await iam(operation, request);
+  const answer = await iam(operation, request).catch((error) => {
+    if (error.isOutcomeUnknown) state.reload(); // the list then tells whether it has taken effect
+    throw error;
+  });
   state.reload();
   return answer;
 };

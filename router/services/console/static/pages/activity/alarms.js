@@ -5,7 +5,7 @@ import { ago, duration, time } from "../../format.js";
 import { useKept } from "../../kept.js";
 import { html, useState } from "../../lib.js";
 import { href } from "../../route.js";
-import { clusterNow } from "../../session.js";
+import { periodsUntilNow } from "../../periods.js";
 import { Badge, Card, Empty, ErrorBox, Facts, Loaded, Select, Table, TextField, useLoad } from "../../ui.js";
 import { alarmsOf, paged } from "./alarm_pages.js";
 
@@ -69,9 +69,8 @@ async function loadWatched(alarm, options) {
   const Stat = alarm.Statistic ?? alarm.ExtendedStatistic;
   const MetricDataQueries = alarm.Metrics ?? [{ Id: "m", MetricStat: { Metric: { Namespace, MetricName, Dimensions }, Period, Stat, Unit } }];
   const period = Math.max(...MetricDataQueries.map((query) => query.MetricStat?.Period ?? query.Period ?? 0)) || 60;
-  const end = (Math.floor(clusterNow() / 1000 / period) + 1) * period;
-  const times = Array.from({ length: Math.min(POINTS, Math.ceil((14 * 86_400) / period)) }, (_, i) => end - (i + 1) * period).reverse();
-  const found = await metricResults({ MetricDataQueries, StartTime: times[0], EndTime: end }, options);
+  const { times, range } = periodsUntilNow(Math.min(POINTS, Math.ceil((14 * 86_400) / period)), period);
+  const found = await metricResults({ MetricDataQueries, ...range }, options);
   const results = found.length > 0 ? found : [{}];
   // Of the groups of a query, the chart shows at each time the one that is worst for the alarm.
   const worst = alarm.ComparisonOperator.startsWith("Less") ? Math.min : Math.max;

@@ -17,6 +17,17 @@ export const send = ({ operation, request }, options) => dynamodb(operation, req
 export const currentItem = async ({ TableName }, Key, options) =>
   (await dynamodb("GetItem", { TableName, Key, ConsistentRead: true }, options)).Item;
 
+/**
+ * Make a write with a condition on the item with this key. If that fails, the error's `stored` is the item, null if
+ * there is none, or undefined if it cannot be read. Asking the write itself for it would need a further permission.
+ */
+export const sendGuarded = (call, key) =>
+  send(call).catch(async (error) => {
+    if (error.code === "ConditionalCheckFailedException")
+      error.stored = await currentItem(call.request, key).then((item) => item ?? null, () => undefined);
+    throw error;
+  });
+
 /** Text that may be long. It is cut for display, and copied whole. */
 export function LongCode({ text }) {
   return html`<div class="code"><pre tabindex="0">${cut(text, SHOWN_CHARACTERS_MAX)}</pre><${CopyButton}

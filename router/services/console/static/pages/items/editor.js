@@ -3,12 +3,13 @@ import { dynamodb } from "../../api.js";
 import { bytes, time } from "../../format.js";
 import { html, useMemo, useState } from "../../lib.js";
 import { Dialog, ErrorBox, Loaded, Tabs, TextArea, useLoad } from "../../ui.js";
-import { CallCode, currentItem, send } from "./call.js";
+import { CallCode, currentItem, sendGuarded } from "./call.js";
 import { Members } from "./fields.js";
 import { historyHref } from "./history.js";
+import { describeChanges } from "./logic/differences.js";
 import { draftOf, valueOf } from "./logic/drafts.js";
 import { fitsPlain, fromPlain, parseJson, toPlain, writeJson } from "./logic/json.js";
-import { createCall, hasChanges, updateCall } from "./logic/requests.js";
+import { conflictingPaths, createCall, hasChanges, updateCall } from "./logic/requests.js";
 import {
   InputError,
   attempt,
@@ -57,9 +58,9 @@ function keysFirst(draft, keys) {
 
 /**
  * The form begins as `start`; `read` is what the table had, or {}. `callOf(item)` returns the call that saves it, or null.
- * `conflict` explains a failed condition.
+ * `conflictOf(stored, item)` explains a failed condition, given what `sendGuarded` has found.
  */
-function Editing({ table, title, start, read, isKeyLocked, callOf, conflict, note, actions, onDone, onClose }) {
+function Editing({ table, title, start, read, isKeyLocked, callOf, conflictOf, note, actions, onDone, onClose }) {
   const keys = keysOf(table);
   const keyNames = table.AttributeDefinitions.map(({ AttributeName }) => AttributeName);
   const [isEdited, setEdited] = useState(Object.keys(start).length > Object.keys(read).length);
@@ -77,11 +78,11 @@ function Editing({ table, title, start, read, isKeyLocked, callOf, conflict, not
   };
   const save = async ({ isInDoubt }) => {
     if (!required(call)) return;
-    await send(call.value).catch(async (error) => {
+    await sendGuarded(call.value, keyOf(table, item.value)).catch((error) => {
       if (error.code !== "ConditionalCheckFailedException") throw error;
-      const stored = isInDoubt && (await currentItem(table, keyOf(table, item.value)));
-      if (stored && hasChanges(stored, read, item.value)) return; // the attempt without an answer has saved it
-      error.message = `${conflict} ${isInDoubt ? "That may be your earlier attempt. This one saved nothing." : "Nothing was saved."}`;
+      const { stored } = error;
+      if (isInDoubt && stored && hasChanges(stored, read, item.value)) return; // the attempt without an answer has saved it
+      error.message = `${conflictOf(stored, item.value)} ${isInDoubt ? "That may be your earlier attempt. This one saved nothing." : "Nothing was saved."}`;
       throw error;
     });
     onDone("Saved the item.");
@@ -108,7 +109,7 @@ function Editing({ table, title, start, read, isKeyLocked, callOf, conflict, not
 export function NewItem({ table, model, ...rest }) {
   return html`<${Editing} table=${table} title=${Object.keys(model).length ? "Copy item" : "Add item"} start=${model}
     read=${{}} ...${rest}
-    callOf=${(item) => createCall(table, item)} conflict="An item with this key exists already." />`;
+    callOf=${(item) => createCall(table, item)} conflictOf=${() => "An item with this key exists already."} />`;
 }
 
 function expiryNote(item, ttl) {
@@ -136,8 +137,13 @@ export function ItemEditor({ table, itemKey, onCopy, onDelete, ...rest }) {
   ) => html`<a class="button small" href=${historyHref(table, read)}>History</a>
     <button type="button" class="small" disabled=${!item} onClick=${() => onCopy(item)}>Copy item</button>
     <button type="button" class="small" onClick=${() => onDelete(read)}>Delete item</button>`;
+  const conflictOf = (stored, item) => {
+    if (stored === null) return "Somebody has deleted the item since you opened it.";
+    const changes = stored ? describeChanges(read, stored, conflictingPaths(stored, read, item)) : "";
+    return `Somebody has changed what you edited since you opened the item. ${changes}`;
+  };
   return html`<${Editing} table=${table} title="Edit item" start=${read} isKeyLocked note=${note} actions=${actions}
     read=${read} ...${rest}
     callOf=${(item) => updateCall(table, read, item)}
-    conflict="Somebody has changed what you edited, or deleted the item, since you opened it." />`;
+    conflictOf=${conflictOf} />`;
 }

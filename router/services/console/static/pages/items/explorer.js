@@ -5,9 +5,10 @@ import { useKept } from "../../kept.js";
 import { html, useState } from "../../lib.js";
 import { Card, Checkbox, Dialog, ErrorBox, Loaded, Notice } from "../../ui.js";
 import { Builder, blankRead } from "./builder.js";
-import { CallCode, currentItem, send } from "./call.js";
+import { CallCode, sendGuarded } from "./call.js";
 import { ItemEditor, NewItem } from "./editor.js";
-import { ItemGrid, Pager, usePages } from "./grid.js";
+import { ItemGrid, Pager, usePages, whyEmpty } from "./grid.js";
+import { describeChanges } from "./logic/differences.js";
 import { deleteCall, readCall } from "./logic/requests.js";
 import { attempt, indexesOf, keyOf, keysOf, preview } from "./logic/values.js";
 import { readPage } from "./reading.js";
@@ -27,16 +28,17 @@ function DeleteDialog({ table, items: chosen, onClose, onDone }) {
     let done = chosen.length - items.length;
     try {
       for (const item of items) {
-        await send(callOf(item)).catch(async (error) => {
-          const mayBeGone = error.code === "ConditionalCheckFailedException" && (isInDoubt || isForced);
-          if (!mayBeGone || (await currentItem(table, keyOf(table, item)))) throw error;
+        await sendGuarded(callOf(item), keyOf(table, item)).catch((error) => {
+          if (!(error.stored === null && (isInDoubt || isForced))) throw error;
         });
         done++;
       }
     } catch (error) {
       const isChanged = error.code === "ConditionalCheckFailedException";
+      const [read, stored] = [chosen[done], error.stored];
+      const changes = stored ? ` ${describeChanges(read, stored, Object.keys(read).map((name) => [name]))}` : "";
       const cause = isChanged
-        ? `Somebody has changed or deleted ${keyText(table, chosen[done])} since you read it.`
+        ? `Somebody has ${stored === null ? "deleted" : "changed"} ${keyText(table, read)} since you read it.${changes}`
         : error.message;
       error.message = `${cause} Deleted: ${count(done)} of ${count(chosen.length)}.`;
       setItems(chosen.slice(done));
@@ -59,8 +61,10 @@ function DeleteDialog({ table, items: chosen, onClose, onDone }) {
 
 /** The results of `call`. `asked` is the attempt to build a call from what the form says now. */
 function Results({ table, call, asked, keptAs, seen }) {
+  const index = indexesOf(table).find((each) => each.IndexName === call.request.IndexName);
+  const keyNames = [...keysOf(table), ...(index ? keysOf(table, index) : [])].map(({ name }) => name);
   const pages = usePages(async (start, options) => {
-    const page = await readPage(call, start, options);
+    const page = await readPage(call, start, options, keyNames);
     seen.add(table.TableName, page.items);
     return page;
   }, keptAs);
@@ -79,7 +83,6 @@ function Results({ table, call, asked, keptAs, seen }) {
     onDone(done ? `Deleted ${plural(done, "item")}.` : "");
   };
   const common = { table, onDone, onClose: () => setDialog({}) };
-  const index = indexesOf(table).find((each) => each.IndexName === call.request.IndexName);
   const tick = (
     label,
     some,
@@ -98,12 +101,11 @@ function Results({ table, call, asked, keptAs, seen }) {
     ${JSON.stringify(asked.value) !== JSON.stringify(call) && html`<${Notice}>These items are from the last run, and the form has changed since.
       ${" "}${asked.value ? "An export follows the form." : "Complete it to run or export."}<//>`}
     <${Loaded} of=${pages}>
-      ${({ read, units, next }) => html`
+      ${({ read, units }) => html`
         <p class="muted" role="status">${plural(items.length, "item")} returned · ${count(read)} read · ${units} read ${units === 1 ? "unit" : "units"} consumed</p>
-        <${ItemGrid} items=${items} lead=${lead}
-          first=${[...keysOf(table), ...(index ? keysOf(table, index) : [])].map(({ name }) => name)}
+        <${ItemGrid} items=${items} lead=${lead} first=${keyNames}
           onOpen=${(item) => setDialog({ opened: item })}
-            empty=${next ? "Nothing has matched so far. The next page reads on." : "No items."} />`}
+            empty=${whyEmpty(pages)} />`}
     <//>
     <${Pager} pages=${pages} />
     ${

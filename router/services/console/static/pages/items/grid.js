@@ -50,6 +50,12 @@ export function usePages(read, keptAs) {
   };
 }
 
+/** What to say of a page without items. Only a filter that has matched nothing for long, or a deletion, leads to one. */
+export function whyEmpty({ number, next }) {
+  if (next) return "Nothing has matched so far. The next page reads on.";
+  return number > 1 ? "No further items." : "No items.";
+}
+
 /** The buttons are never disabled or removed while a page loads, so the keyboard keeps its place. */
 export function Pager({ pages: { number, previous, next } }) {
   return (

@@ -6,15 +6,14 @@ import { html, useMemo, useState } from "../../lib.js";
 import { href, navigate } from "../../route.js";
 import { Badge, Card, Dialog, ErrorBox, Notice, TextField, useLoad } from "../../ui.js";
 import { LongCode } from "./call.js";
-import { differences } from "./logic/differences.js";
+import { VALUE_ROOM, differences, previews } from "./logic/differences.js";
 import { writeJson } from "./logic/json.js";
-import { attempt, cut, equal, isObject, keyOf, keysOf, preview, typeOf, typedValue } from "./logic/values.js";
+import { attempt, cut, equal, isObject, keyOf, keysOf, typedValue } from "./logic/values.js";
 
 /** The page reads on by itself until it has this many versions. Each further read costs the admin up to seconds. */
 const VERSIONS_AT_ONCE = 20;
 /** More differences of one version would bury the others. The version's dialog has the whole item. */
 const DIFFERENCES_MAX = 30;
-const VALUE_ROOM = 160;
 /** Time to live ignores a time that is older than five years. */
 const EXPIRED_S_MAX = 5 * 365 * 86400;
 
@@ -94,17 +93,6 @@ async function putBack(table, key, newest, wanted, isInDoubt) {
         : "Somebody has changed this item since its history was read. Nothing was written. Cancel, and refresh the history.";
     throw error;
   }
-}
-
-/** Two long strings that begin alike are shown from just before the place where they part. */
-function previews({ old, new: now }) {
-  let start = 0;
-  if (old && now && typeOf(old) === "S" && typeOf(now) === "S" && Math.max(old.S.length, now.S.length) > VALUE_ROOM) {
-    while (start < old.S.length && old.S[start] === now.S[start]) start++;
-    start = Math.max(0, start - VALUE_ROOM / 2);
-  }
-  const rest = (value) => (start ? { S: `…${value.S.slice(start).replace(/^[\udc00-\udfff]/, "")}` } : value);
-  return [old, now].map((value) => value && preview(rest(value), VALUE_ROOM, true));
 }
 
 /** With `isWhole` there is no older item to compare with, so nothing is called added. */

@@ -5,6 +5,7 @@ import { html } from "../../lib.js";
 import { href, navigate } from "../../route.js";
 import { Badge, Card, Code, ErrorBox, Loading, Meter, Notice, PageHead, Table, useLoad } from "../../ui.js";
 import { alarmsOf, paged } from "../activity/alarm_pages.js";
+import { DeletionPause } from "./pause.js";
 import { SPANS, TrafficCharts, loadTraffic, milliseconds, recently } from "./traffic.js";
 
 const REFRESH_MS = 5000;
@@ -90,10 +91,10 @@ function Figures({ cluster: { nodes, tables, totals }, traffic }) {
   const figures = [
     ["Nodes up", `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`, `in ${plural(zones, "zone")}`],
     ["Tables", count(tables), plural(totals.partitions, "partition")],
-    ["Stored", bytes(totals.size_bytes), plural(totals.item_count, "item")],
+    ["Stored", bytes(totals.size_bytes), totals.item_count === null ? "size unknown" : plural(totals.item_count, "item")],
     ["Reads", compact(totals.read_units_s), "units a second"],
     ["Writes", compact(totals.write_units_s), "units a second"],
-    ["Latency, p99", tail == null ? "–" : milliseconds(tail), median == null ? "no recent figure" : `median ${milliseconds(median)}`],
+    ["Latency, p99", milliseconds(tail), median == null ? "no recent figure" : `median ${milliseconds(median)}`],
   ];
   return html`<dl class="figures">
     ${figures.map(([name, value, note]) => html`<div><dt>${name}</dt><dd><b>${value}</b>${note}</dd></div>`)}
@@ -180,6 +181,7 @@ export default function Overview({ query }) {
     ${cluster && state.error && html`<${Notice} tone="warn">The figures below are the last ones that the cluster gave.<//>`}
     ${cluster && !state.error &&
     html`<${Health} cluster=${cluster} findings=${[...cluster.findings, ...ownFindings(alarms.data, traffic.data)]} />`}
+    ${cluster && !state.error && html`<${DeletionPause} of=${cluster} />`}
     ${cluster && html`<${Figures} cluster=${cluster} traffic=${traffic.data} />`}
     ${!state.isLoading && html`<${TrafficCharts} state=${traffic} />`}
     ${cluster && html`<${Zones} nodes=${cluster.nodes} /><${Busiest} cluster=${cluster} />`}`;

@@ -1,9 +1,9 @@
 // Requests and latency of the whole cluster, from CloudWatch's API.
 import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
-import { compact } from "../../format.js";
+import { compact, orUnknown } from "../../format.js";
 import { html } from "../../lib.js";
-import { clusterNow } from "../../session.js";
+import { periodsUntilNow, rates, valuesAt } from "../../periods.js";
 import { Card, ErrorBox, Notice } from "../../ui.js";
 
 export const SPANS = [
@@ -20,16 +20,13 @@ const METRICS = {
   p50: ["RequestLatency", "p50"],
   p99: ["RequestLatency", "p99"],
 };
-// Routers write every 5 seconds, so a period that has just begun would show too low a rate.
-const WRITTEN_AFTER_S = 3;
-const BEGUN_S = 15;
 const POINTS_MIN = 10;
 const MOST_REFUSED = `SELECT SUM(OverloadRefusals) FROM SCHEMA("Quorate/Cluster", TableName)
   GROUP BY TableName ORDER BY SUM() DESC LIMIT 5`;
 
 const total = (values) => values.reduce((sum, value) => sum + (value ?? 0), 0);
 
-export const milliseconds = (ms) => (ms >= 1000 ? `${compact(ms / 1000)} s` : `${compact(ms)} ms`);
+export const milliseconds = orUnknown((ms) => (ms >= 1000 ? `${compact(ms / 1000)} s` : `${compact(ms)} ms`));
 
 /** The tables with the most refusals for overload in the two periods before `end`, as `{table, refusals}`. */
 async function loadMostRefused(end, period, options) {
@@ -42,34 +39,25 @@ async function loadMostRefused(end, period, options) {
 
 /** `times`, a list of values for each of `METRICS`, `mostRefused`, and `now`: the latencies of this period or the one before. */
 export async function loadTraffic({ seconds, period }, options) {
-  const nowS = clusterNow() / 1000;
-  const end = (Math.floor(nowS / period) + 1) * period;
+  const periods = periodsUntilNow(seconds / period, period);
+  const { times, range } = periods;
   const MetricDataQueries = Object.entries(METRICS).map(([Id, [MetricName, Stat]]) => ({
     Id,
     MetricStat: { Metric: { Namespace: "Quorate/Cluster", MetricName }, Period: period, Stat },
   }));
-  const found = await metricResults({ MetricDataQueries, StartTime: end - seconds, EndTime: end }, options);
-  const times = Array.from({ length: seconds / period }, (_, i) => end - seconds + i * period);
-  const traffic = { times, period, elapsed: nowS - times.at(-1) - WRITTEN_AFTER_S };
-  for (const { Id, Timestamps = [], Values = [] } of found) {
-    const byTime = new Map(Timestamps.map((time, i) => [time, Values[i]]));
-    traffic[Id] = times.map((time) => byTime.get(time) ?? null);
-  }
+  const found = await metricResults({ MetricDataQueries, ...range }, options);
+  const traffic = { ...periods };
+  for (const result of found) traffic[result.Id] = valuesAt(times, result);
   // A young cluster's charts begin with its first request.
   const first = Math.min(Math.max(traffic.requests.findIndex(Boolean), 0), times.length - POINTS_MIN);
   for (const name of ["times", ...Object.keys(METRICS)]) traffic[name] = traffic[name].slice(first);
   const latest = (values) => values.at(-1) ?? values.at(-2);
-  const mostRefused = recently(traffic, "overloaded") ? await loadMostRefused(end, period, options) : [];
+  const mostRefused = recently(traffic, "overloaded") ? await loadMostRefused(range.EndTime, period, options) : [];
   return { ...traffic, mostRefused, now: { p50: latest(traffic.p50), p99: latest(traffic.p99) } };
 }
 
 /** The sum of a metric over this period and the one before. */
 export const recently = (traffic, name) => total(traffic[name].slice(-2));
-
-function rates({ period, elapsed }, sums) {
-  const last = elapsed < BEGUN_S && sums.at(-2) != null ? null : (sums.at(-1) ?? 0) / Math.max(elapsed, BEGUN_S);
-  return [...sums.slice(0, -1).map((sum) => (sum ?? 0) / period), last];
-}
 
 export function TrafficCharts({ state: { data, error, reload } }) {
   if (error?.isDenied) {
@@ -77,7 +65,7 @@ export function TrafficCharts({ state: { data, error, reload } }) {
   }
   const counted = { requests: "All", throttled: "Throttled", errors: "Failed", overloaded: "Refused for overload" };
   const requests = Object.entries(counted)
-    .map(([name, label], colour) => data?.[name].some(Boolean) && { label, colour, values: rates(data, data[name]) })
+    .map(([name, label], colour) => data?.[name].some(Boolean) && { label, colour, values: rates(data[name], data) })
     .filter(Boolean);
   const latency = data ? [{ label: "Median", values: data.p50 }, { label: "p99", values: data.p99, colour: 3 }] : [];
   const shared = { times: data?.times ?? [], height: 150, empty: data ? "No requests in this time." : "" };

@@ -1,8 +1,8 @@
 // Recovery to a point in time, and backups.
 import { admin, dynamodb } from "../../api.js";
-import { bytes, time } from "../../format.js";
+import { bytes, plural, time } from "../../format.js";
 import { html } from "../../lib.js";
-import { navigate } from "../../route.js";
+import { href, navigate } from "../../route.js";
 import { Card, Checkbox, Facts, Loaded, Notice, Table, TextField, useLoad } from "../../ui.js";
 import { InputError } from "../items/logic/values.js";
 import { ACTIONS, Change, Status, words } from "./parts.js";
@@ -129,7 +129,7 @@ export function Backups({ table }) {
     { title: "Status", cell: (backup) => html`<${Status} of=${backup.BackupStatus} />` },
     { title: "Made by", cell: ({ BackupType }) => (BackupType === "AWS_BACKUP" ? "Schedule" : words(BackupType)) },
     { title: "Created", cell: (backup) => html`<span class="nowrap">${time(backup.BackupCreationDateTime)}</span>` },
-    { title: "Size", isNumber: true, cell: (backup) => bytes(backup.BackupSizeBytes ?? 0) },
+    { title: "Size", isNumber: true, cell: (backup) => bytes(backup.BackupSizeBytes) },
     { title: ACTIONS, cell: actions },
   ].filter(Boolean);
   const create =
@@ -138,11 +138,17 @@ export function Backups({ table }) {
     callOf=${({ name }) => onTable("CreateBackup", table, { BackupName: filled(name, "the name") })}>
     ${(form) => html`<${TextField} label="Backup name" ...${form.bind("name")} />`}
   <//>`;
+  // ListBackups goes by the name, which a deleted table may have had too.
+  const isOwn = ({ TableId }) => !table || TableId === table.TableId;
+  const others = backups.data?.filter((backup) => !isOwn(backup)).length;
   return html`<${Card} title=${table && "Backups"} actions=${create}>
     <${Findings} table=${table} />
     <${Loaded} of=${backups}>
-      ${(rows) => html`<${Table} label="Backups" columns=${columns} rows=${rows} rowKey=${({ BackupArn }) => BackupArn}
+      ${(rows) => html`<${Table} label="Backups" columns=${columns} rows=${rows.filter(isOwn)} rowKey=${({ BackupArn }) => BackupArn}
         empty="There are no backups." />`}
     <//>
+    ${others > 0 && html`<p class="muted">
+      <a href=${href(["tables"], { tab: "backups" })}>All backups</a> include ${plural(others, "backup")} of a deleted table with this name.
+    </p>`}
   <//>`;
 }

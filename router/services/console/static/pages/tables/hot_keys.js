@@ -23,7 +23,10 @@ const RULES = {
 
 function Report({ rule, title, unit, span }) {
   const report = useLoad(
-    (options) => cloudwatch("GetInsightRuleReport", { RuleName: rule, ...periodsOf(span) }, options),
+    (options) => {
+      const { range, period } = periodsOf(span);
+      return cloudwatch("GetInsightRuleReport", { RuleName: rule, ...range, Period: period }, options);
+    },
     [rule, span],
     { everyMs: REFRESH_MS },
   );

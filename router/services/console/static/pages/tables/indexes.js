@@ -55,8 +55,8 @@ export function Indexes({ table, reload }) {
         NonKeyAttributes ? `Keys, ${NonKeyAttributes.join(", ")}` : labelOf(PROJECTIONS, ProjectionType),
     },
     { title: "Capacity", cell: (index) => (isGlobal(index) ? capacityOf(table, index) : "The table's") },
-    { title: "Items", isNumber: true, cell: (index) => count(index.ItemCount ?? 0) },
-    { title: "Size", isNumber: true, cell: (index) => bytes(index.IndexSizeBytes ?? 0) },
+    { title: "Items", isNumber: true, cell: (index) => count(index.ItemCount) },
+    { title: "Size", isNumber: true, cell: (index) => bytes(index.IndexSizeBytes) },
     {
       title: ACTIONS,
       cell: (index) => isGlobal(index) && html`<${Actions} table=${table} index=${index} reload=${reload} />`,

@@ -3,35 +3,32 @@ import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
 import { bytes, compact } from "../../format.js";
 import { html } from "../../lib.js";
+import { levels, rates, valuesAt } from "../../periods.js";
 import { Card, Loaded, useLoad } from "../../ui.js";
 import { isStrong } from "./parts.js";
 import { periodsOf, useSpan } from "./spans.js";
 
 const REFRESH_MS = 15_000;
-/** Settings and sizes are reported this often. */
-const LEVEL_PERIOD_S = 300;
+/** Settings are recorded this often (`admin/control/monitoring/gauges.py`). */
+const SETTINGS_EVERY_S = 300;
+/** A size that does not change is recorded once in each hour, together with the settings. */
+const SIZES_EVERY_S = 3600 + SETTINGS_EVERY_S;
 
-/** A rate is a sum divided by its period. Events have no point where there was none. A level holds until the next. */
+/** A rate that has no point at all is left out. Events have no point where there was none. */
 const rate = (label, name) => ({
   label,
   name,
   stat: "Sum",
-  shape: (values, period) => values.map((sum) => (sum === null ? null : sum / period)),
+  shape: (sums, periods, sinceS) => (sums.some((sum) => sum !== null) ? rates(sums, periods, sinceS) : sums),
 });
 const events = (label, name) => ({ label, name, stat: "Sum", shape: (values) => values.map((sum) => sum ?? 0) });
-const level = (label, name, namespace) => ({
+const level = (label, name, everyS) => ({
   label,
   name,
-  namespace,
   stat: "Maximum",
-  shape: (values, period) =>
-    values.map(
-      (_, at) =>
-        values
-          .slice(Math.max(0, at - Math.floor(LEVEL_PERIOD_S / period)), at + 1)
-          .findLast((value) => value !== null) ?? null,
-    ),
+  shape: (values, periods) => levels(values, periods, everyS),
 });
+const size = (label, name) => ({ ...level(label, name, SIZES_EVERY_S), namespace: "Quorate/Cluster" });
 const latency = (operation) => ({
   label: operation,
   name: "SuccessfulRequestLatency",
@@ -41,7 +38,7 @@ const latency = (operation) => ({
 });
 const units = (kind) => [
   rate("Consumed", `Consumed${kind}CapacityUnits`),
-  level("Provisioned", `Provisioned${kind}CapacityUnits`),
+  level("Provisioned", `Provisioned${kind}CapacityUnits`, SETTINGS_EVERY_S),
 ];
 const cached = (label) => ({ ...rate(label, `DaxCache${label}`), namespace: "Quorate/Cluster" });
 const milliseconds = (value) => `${compact(value)} ms`;
@@ -77,8 +74,8 @@ const CHARTS = [
       { ...events("Expired items", "TimeToLiveDeletedItemCount"), notIfStrong: true },
     ],
   },
-  { title: "Size", format: bytes, series: [level("Size", "TableSizeBytes", "Quorate/Cluster")] },
-  { title: "Items", series: [level("Items", "ItemCount", "Quorate/Cluster")] },
+  { title: "Size", format: bytes, series: [size("Size", "TableSizeBytes")] },
+  { title: "Items", series: [size("Items", "ItemCount")] },
   { title: "DAX cache reads a second", ofTableOnly: true, onlyIfUsed: true, series: ["Hits", "Misses"].map(cached) },
 ];
 
@@ -88,7 +85,9 @@ const CHARTS = [
  */
 async function load(table, index, span, options, firstS = 60 * Math.floor(table.CreationDateTime / 60)) {
   const { TableName } = table;
-  const { StartTime, EndTime, Period } = periodsOf(span, firstS);
+  // The level at the left edge was recorded before the span.
+  const periods = periodsOf(span, firstS, SIZES_EVERY_S);
+  const { period: Period, range } = periods;
   const charts = CHARTS.filter(({ ofTableOnly }) => !(index && ofTableOnly));
   const all = charts.flatMap(({ series }) => series);
   const MetricDataQueries = all.map(({ name, namespace = "AWS/DynamoDB", operation, stat }, place) => {
@@ -99,17 +98,15 @@ async function load(table, index, span, options, firstS = 60 * Math.floor(table.
       MetricStat: { Metric: { Namespace: namespace, MetricName: name, Dimensions }, Period, Stat: stat },
     };
   });
-  const found = await metricResults({ MetricDataQueries, StartTime, EndTime }, options);
+  const found = await metricResults({ MetricDataQueries, ...range }, options);
   const isNameReused = found.some(({ Timestamps }) => Timestamps.some((seconds) => seconds < firstS));
   if (isNameReused && firstS < table.CreationDateTime) return load(table, index, span, options, firstS + 60);
-  const times = Array.from({ length: span / Period }, (_, place) => StartTime + place * Period);
+  const inSpan = (values) => values.slice(-span / Period);
+  const times = inSpan(periods.times);
   const valuesOf = (each) => {
-    const { Timestamps = [], Values = [] } = found.find(({ Id }) => Id === `m${all.indexOf(each)}`) ?? {};
-    const byTime = new Map(Timestamps.map((seconds, place) => [seconds, Values[place]]));
-    return each.shape(
-      times.map((seconds) => (seconds < firstS ? null : (byTime.get(seconds) ?? null))),
-      Period,
-    );
+    const values = valuesAt(periods.times, found.find(({ Id }) => Id === `m${all.indexOf(each)}`));
+    const own = values.map((value, place) => (periods.times[place] < firstS ? null : value));
+    return inSpan(each.shape(own, periods, Math.max(firstS, table.CreationDateTime)));
   };
   const seriesOf = (chart) =>
     chart.series

@@ -131,7 +131,7 @@ function OneTable({ name, tab }) {
         found,
       ) => html`<${Tabs} label="Parts of the table" tabs=${tabs} value=${chosen}
         onChange=${(next) => navigate(["tables", name], { tab: next }, { replace: true })}>
-        <${TABS[chosen][1]} table=${found} reload=${table.reload} />
+        <${TABS[chosen][1]} key=${found.TableId} table=${found} reload=${table.reload} />
       <//>`}
     <//>`;
 }

@@ -1,11 +1,13 @@
 // A table's description, capacity, time to live and tags.
-import { dynamodb, scaling } from "../../api.js";
+import { admin, dynamodb, scaling } from "../../api.js";
 import { bytes, count, time } from "../../format.js";
 import { html } from "../../lib.js";
 import { Card, Facts, Loaded, Notice, Select, Table, TextField, useLoad } from "../../ui.js";
+import { DeletionPause } from "../overview/pause.js";
 import { ACTIONS, Change, KeyNames, MODES, Status, UnitFields, isStrong } from "./parts.js";
 import { changeCapacity, filled, isOnDemand, onTable, updateTable } from "./requests.js";
 
+const PAUSE_REFRESH_MS = 10_000;
 const CLASSES = { STANDARD: "Standard", STANDARD_INFREQUENT_ACCESS: "Infrequent access" };
 
 function General({ table, reload }) {
@@ -123,6 +125,12 @@ function Capacity({ table, reload }) {
   return html`<${Card} title="Capacity" actions=${change}><${Facts} items=${facts} /><//>`;
 }
 
+/** Who may not see the overview gets nothing. */
+function Pause() {
+  const { data, error } = useLoad((options) => admin("Overview", {}, options), [], { everyMs: PAUSE_REFRESH_MS });
+  return data && !error && html`<${DeletionPause} of=${data} />`;
+}
+
 function TimeToLive({ table }) {
   const { TableName } = table;
   const ttl = useLoad(
@@ -161,6 +169,7 @@ function TimeToLive({ table }) {
           found.AttributeName && ["Attribute", found.AttributeName],
         ]} />`}
     <//>
+    ${isOn && html`<${Pause} />`}
   <//>`;
 }
 

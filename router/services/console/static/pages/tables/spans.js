@@ -1,7 +1,7 @@
 // Which time, and which index, a tab shows figures of.
 import { useForm } from "../../forms.js";
 import { html } from "../../lib.js";
-import { clusterNow } from "../../session.js";
+import { periodsUntilNow } from "../../periods.js";
 import { Select } from "../../ui.js";
 
 /** By the seconds of a span: its name, and the seconds of one point. */
@@ -12,11 +12,10 @@ const SPANS = new Map([
   [7 * 86_400, ["Last week", 3600]],
 ]);
 
-/** Return CloudWatch's members for a span that ends with the present period. One period begins at the minute `originS`. */
-export function periodsOf(span, originS = 0) {
-  const [, Period] = SPANS.get(span);
-  const EndTime = originS + (Math.floor((clusterNow() / 1000 - originS) / Period) + 1) * Period;
-  return { StartTime: EndTime - span, EndTime, Period };
+/** Return `periodsUntilNow` for a span, and for `beforeS` seconds before it. */
+export function periodsOf(span, originS = 0, beforeS = 0) {
+  const [, period] = SPANS.get(span);
+  return periodsUntilNow(Math.ceil((span + beforeS) / period), period, originS);
 }
 
 /** Return `{span, index, fields}`. `index` is undefined for the table itself. */

@@ -1,6 +1,6 @@
 // From what a form holds to requests. Names and values go into placeholders, never into an expression's text.
 
-import { InputError, at, attempt, attribute, equal, indexesOf, keyOf, keysOf, quoted, typedValue } from "./values.js";
+import { InputError, at, attempt, attribute, equal, indexesOf, keyOf, keysOf, quoted, typedValue, valueAt } from "./values.js";
 
 /** By operator: its words, how many values it takes, and its expression. */
 export const OPERATORS = {
@@ -177,8 +177,6 @@ export function mergeCall(table, part, names = []) {
   };
 }
 
-const valueAt = (item, steps) => steps.reduce((value, name) => value?.M && attribute(value.M, name), { M: item });
-
 /** Return the paths at which two maps differ. It enters at most `depth` levels of maps; a list or set differs as a whole. */
 function changedPaths(read, edited, depth = Infinity) {
   return [...new Set([...Object.keys(read), ...Object.keys(edited)])].flatMap((name) => {
@@ -255,6 +253,13 @@ export function updateCall(table, read, edited) {
 /** Whether the item `stored` has all the changes from `read` to `edited`. */
 export const hasChanges = (stored, read, edited) =>
   changedPaths(read, edited).every((steps) => equal(valueAt(stored, steps), valueAt(edited, steps)));
+
+/** Return the paths that were edited in `read`, and at which `stored` differs from it too. */
+export function conflictingPaths(stored, read, edited) {
+  const at = (depth) => changedPaths(read, edited, depth).filter((steps) => !equal(valueAt(stored, steps), valueAt(read, steps)));
+  // An edit also fails if its map has gone, or if it was too wide to be made member by member.
+  return at(Infinity).length ? at(Infinity) : at(0);
+}
 
 /** Return a DeleteItem that fails if one of the attributes in `read` has changed. */
 export function deleteCall(table, read) {

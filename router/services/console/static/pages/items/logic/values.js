@@ -243,6 +243,9 @@ export const keysOf = (table, index = table) =>
     type: table.AttributeDefinitions.find((each) => each.AttributeName === name).AttributeType,
   }));
 
+/** The value at a path of names through maps, or undefined. */
+export const valueAt = (item, steps) => steps.reduce((value, name) => value?.M && attribute(value.M, name), { M: item });
+
 export const keyOf = (table, item) =>
   Object.fromEntries(keysOf(table).map(({ name }) => [name, attribute(item, name)]));
 
