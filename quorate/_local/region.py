@@ -171,7 +171,7 @@ class Region(Cluster):
         self.catalog_copies.append(self.router.catalog)
         self.admin.api.slow_requests.ask_routers = self._ask_router
         writers = [Writer.at_hand(ROUTER, NAME, self.router.trail_source)]
-        self.admin.audit_search.others = lambda: nullcontext(writers)
+        self.admin.audit_search.others = lambda _since_s: nullcontext(writers)
         self.dispatch = self.router.dispatch
         if self._flags.lenient:
             self.dispatch = partial(dispatch_leniently, self.dispatch)

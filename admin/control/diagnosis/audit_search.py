@@ -18,6 +18,8 @@ from msgspec import DecodeError, msgpack
 from admin.control.diagnosis.audit_gaps import by_reason, item_gaps, trail_gaps, unsearchable
 from admin.control.diagnosis.slow_requests import FINDING_TIMEOUT_S
 from admin.control.features import AdminContext
+from admin.control.nodes import fetch_statuses
+from admin.control.status.processes import SKEW_S, absent
 from datamodel.signatures.verification import SKEW_S_MAX
 from proto import admin_pb2
 from runtime.audit.events import encode_event
@@ -47,11 +49,15 @@ ANSWER_TIMEOUT_S: Final = 10.0
 
 
 class Writer(NamedTuple):
-    """A process that writes a trail. `ask` takes a topic and a question, and raises `NoAnswer`."""
+    """A process that writes a trail. `ask` takes a topic and a question, and raises `NoAnswer`.
+
+    `has_left` says that it has been stopped in order, and so has written all its events.
+    """
 
     role: str
     name: str
     ask: Callable[[str, bytes], Awaitable[bytes]]
+    has_left: bool = False
 
     @classmethod
     def at_hand(cls, role: str, name: str, source: TrailSource) -> Self:
@@ -70,7 +76,7 @@ class AuditSearch:
     """Answers `AdminService.ReadAuditTable`.
 
     Attributes:
-        others: Finds the routers and admins. `quorate local` replaces it, since its router is at hand.
+        others: Finds the routers and admins that have run since a time. `quorate local` replaces it.
     """
 
     def __init__(
@@ -80,7 +86,7 @@ class AuditSearch:
         inspect: Callable[[float], Inspection],
         may_scan: Callable[[str], bool],
     ) -> None:
-        self.others: Callable[[], AbstractAsyncContextManager[list[Writer]]] = self._inspected
+        self.others: Callable[[int], AbstractAsyncContextManager[list[Writer]]] = self._inspected
         self._context = context
         self._own = Writer.at_hand(ADMIN, context.name, own)
         self._inspect = inspect
@@ -96,7 +102,7 @@ class AuditSearch:
         except ValueError as error:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             return
-        async with self.others() as others:
+        async with self.others(request.since_s) as others:
             # Admins record no keys, so one that is down takes nothing from a search for a key.
             others = [each for each in others if each.role == ROUTER or not request.key]
             search = _Search(self._context, request, texts, may_scan)
@@ -137,14 +143,23 @@ class AuditSearch:
         return [json.dumps(text)[1:-1].encode() for text in texts]
 
     @asynccontextmanager
-    async def _inspected(self) -> AsyncIterator[list[Writer]]:
+    async def _inspected(self, since_s: int) -> AsyncIterator[list[Writer]]:
+        context = self._context
+        # An inspection finds only those that have a link. The nodes remember the others for a day.
+        reports = await fetch_statuses(
+            context.nodes, context.catalog.view.current_nodes(), afresh=True
+        )
+        searched_s = context.platform.wall_clock() - since_s + SKEW_S
         async with self._inspect(FINDING_TIMEOUT_S) as inspection:
+            ask = partial(inspection.ask, timeout_s=ANSWER_TIMEOUT_S)
+            found = [each for each in inspection.processes if each.role != STORAGE]
             yield [
-                Writer(
-                    each.role, each.name, partial(inspection.ask, each, timeout_s=ANSWER_TIMEOUT_S)
-                )
-                for each in inspection.processes
-                if each.role != STORAGE
+                *(Writer(each.role, each.name, partial(ask, each)) for each in found),
+                *(
+                    Writer(each.role, each.name, _ask_absent, each.is_leaving)
+                    for each in absent(reports, {each.node_id for each in found})
+                    if each.silent_s <= searched_s
+                ),
             ]
 
 
@@ -179,12 +194,16 @@ class _Search:
                 self._note_silence(writer, reason)
                 return None
 
-        for writer, found in zip(writers, await asyncio.gather(*map(ask, writers)), strict=True):
+        running = [each for each in writers if not each.has_left]
+        for writer, found in zip(running, await asyncio.gather(*map(ask, running)), strict=True):
             if found is not None:
                 self.described.append((writer, found))
                 if writer.role == ROUTER or not self._request.key:
                     for reason in trail_gaps(found, self._request.since_s):
                         self._reasons[writer.name, reason] = None
+        # A table outlasts its writers, and a file does not.
+        if not all(AuditOptions(found.destination).table_name for _, found in self.described):
+            await asyncio.gather(*(ask(each) for each in writers if each.has_left))
 
     async def pages(self) -> AsyncGenerator[list[str]]:
         """Yield the lines of all trails in the order of their times."""
@@ -266,6 +285,10 @@ class _Search:
 
     def _note_silence(self, writer: Writer, reason: NoAnswer) -> None:
         self._reasons[writer.name, f"{reason}. Give `quorate audit` its file or its log"] = None
+
+
+async def _ask_absent(_topic: str, _question: bytes) -> bytes:
+    raise NoAnswer("it is down")
 
 
 async def _first(lines: AsyncIterator[bytes]) -> bytes:

@@ -5,7 +5,7 @@ one of the same name, or one of the same role with a new name, as an orchestrato
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from admin.control.node_reports import Report
@@ -61,6 +61,25 @@ def processes_of(
     return [*rows, *sorted(shown, key=lambda each: (each.role == ADMIN, each.name))]
 
 
+def absent(reports: Mapping[str, Report | str], found: Container[str]) -> list[Entry]:
+    """Return the runs of routers and admins that are not among the ids `found`, nor have been restarted as one.
+
+    A successor with another name does not count, since it has none of their files.
+    """
+    entries = list(_merged(each for each in reports.values() if not isinstance(each, str)))
+    present = [each for each in entries if each.process_id in found]
+    return [
+        each
+        for each in entries
+        if each.process_id not in found and not any(_is_restart(new, each) for new in present)
+    ]
+
+
+def _is_restart(new: Entry, old: Entry) -> bool:
+    # Routers may share a name, so a namesake that ran beside the dead one does not stand for it.
+    return (new.role, new.name) == (old.role, old.name) and new.known_s <= old.silent_s + SKEW_S
+
+
 def _merged(reports: Iterable[Report]) -> Iterator[Entry]:
     """Yield one entry for each run of a process: the newest knowledge of any node."""
     by_id: defaultdict[str, list[Entry]] = defaultdict(list)
@@ -96,8 +115,7 @@ def _without_replaced(entries: Sequence[Entry]) -> list[Entry]:
         ended = [
             each for each in kept if each.role == new.role and _state(each) in (DEAD, STOPPED, GONE)
         ]
-        # Routers may share a name, so a namesake that ran beside the dead one does not stand for it.
-        replaced = [e for e in ended if e.name == new.name and new.known_s <= e.silent_s + SKEW_S]
+        replaced = [each for each in ended if _is_restart(new, each)]
         replaced += [e for e in ended if _state(e) == DEAD and new.known_s < e.silent_s]
         if replaced:
             kept.remove(replaced[0])

@@ -39,8 +39,8 @@ def aws(operator, *arguments, key=None, **variables):
     return answer
 
 
-def found(operator, *flags):
-    lines = operator.run("audit", "--json", *flags).splitlines()
+def found(operator, *flags, code=0):
+    lines = operator.run("audit", "--json", *flags, code=code).splitlines()
     return [json.loads(line) for line in lines if line.startswith("{")]
 
 
@@ -121,7 +121,8 @@ def test_every_call_reaches_the_table_once(tmp_path):
             "empty queues",
             0.2,
         )
-        reads = found(operator, "--event", "GetItem", "--user", "app", "--since", "1h")
+        reads = found(operator, "--event", "GetItem", "--user", "app", "--since", "1h", code=4)
+        assert "reads of audit are not recorded" in operator.outputs[-1]
         assert Counter(event["requestID"] for event in reads) == sent
         assert {event["additionalEventData"]["process"] for event in reads} == {
             "router-0",

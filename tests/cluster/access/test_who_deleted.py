@@ -112,6 +112,7 @@ def test_a_router_that_hangs_or_is_dead_is_named(operator):
         cluster.resume("router-1")
     wait_until(cluster.is_ready, 120, "the router")
     cluster.kill("router-1")
+    assert is_named()
 
 
 def test_switching_the_recording_on_proves_nothing_about_the_past(operator):
@@ -121,6 +122,7 @@ def test_switching_the_recording_on_proves_nothing_about_the_past(operator):
     assert "router-0" not in said
 
     operator.cluster.terminate("router-1")
+    assert "through router-1 may be missing: it is down" in operator.run(*recipe("a"), code=4)
     restart(operator.cluster, "router-1")
     said = operator.run(*recipe("DeleteItem"), code=4)
     assert "user/by-DeleteItem" in said
