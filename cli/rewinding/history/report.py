@@ -5,6 +5,7 @@ import shlex
 from typing import Any, Final
 
 from cli.base.escaping import printable
+from cli.client.keys import key_text
 from cli.rewinding.history.differences import Difference
 from cli.rewinding.history.versions import Cause, Event, Version
 from datamodel.items.attribute_values import AttributeValue
@@ -42,8 +43,9 @@ def version_text(version: Version, *, is_full: bool) -> str:
 
 def audit_advice(table: str, key: Item) -> str:
     """Return the line that says how to learn who the callers were."""
-    (text,) = next(iter(key.values())).values()
-    command = shlex.join(["quorate", "audit", "--table", table, "--changes", f"--contains={text}"])
+    command = shlex.join(
+        ["quorate", "audit", "--table", table, "--changes", "--key", key_text(key)]
+    )
     return printable(f"To see who called, if --audit-items has this table: {command}")
 
 

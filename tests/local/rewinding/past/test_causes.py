@@ -1,5 +1,6 @@
 """`quorate history` tells an expiry and an erasure from a caller's deletion."""
 
+import shlex
 import time
 
 from tests.local.rewinding.past.test_erase import erased
@@ -43,3 +44,12 @@ def test_an_erasure_is_listed_without_what_it_took(served):
     assert ("erased by `quorate erase`" in text, "SECRET" in text) == (True, False)
     assert causes(served, table, "--since=9999999999") == [("earliest", None)]
     assert [each["event"] for each in served.versions(table, '{"pk": "b"}')] == ["earliest"]
+
+
+def test_audit_takes_the_command_that_a_history_names(served):
+    table = served.table()
+    served.dynamodb.put_item(TableName=table, Item={"pk": {"S": "it's ü"}})
+    text = served.quorate("history", table, '{"pk": "it\'s ü"}').out
+    ran = served.quorate(*shlex.split(text.rpartition(": quorate ")[2]))
+    # This database records no calls on items.
+    assert (ran.code, f"writes of {table} are not recorded" in ran.err) == (4, True), ran

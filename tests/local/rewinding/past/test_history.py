@@ -61,7 +61,8 @@ def test_every_version_is_listed_with_what_differs(served):
         '    + pk: "a"',
         '    + tags: <<"x", "y">>',
         "TIME  absent at the start of the history",
-        f"To see who called, if --audit-items has this table: quorate audit --table {table} --changes --contains=a",
+        f"To see who called, if --audit-items has this table: quorate audit --table {table} --changes"
+        """ --key '{"pk":{"S":"a"}}'""",
     ]
     versions = served.versions(table, json.dumps(KEY))
     assert [each["item"] for each in versions] == [None, SECOND, FIRST, None]
