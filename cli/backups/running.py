@@ -285,7 +285,7 @@ class _Command:
             if record.result != PASSED:
                 _attach(record, results[first:])
             if not is_shown:
-                self._show_text(describe_record(record))
+                self.tell(describe_record(record))
             self._show_json(results)
             raise
         self._show_json(results)
