@@ -6,7 +6,7 @@ from functools import partial
 from cli.base.failures import CommandFailed
 from cli.base.times import search_time_flag
 from cli.connecting.flags import add_asked
-from runtime.settings.flags import FlagParser, whole_number
+from runtime.settings.flags import FlagParser, typed_only, whole_number
 
 
 def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
@@ -43,7 +43,7 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
         help="an operation, such as Delete* (in quotes)",
     )
     parser.add_argument("--table", metavar="NAME", help="calls that name this table")
-    parser.add_argument("--key", metavar="KEY", help="an item of --table, as JSON")
+    typed_only(parser.add_argument("--key", metavar="KEY", help="an item of --table, as JSON"))
     parser.add_argument(
         "--contains", metavar="TEXT", help="anywhere in the event: a key, an address, a request id"
     )

@@ -9,7 +9,7 @@ from cli.base.consent import add_consent, add_max_items
 from cli.base.failures import CommandFailed
 from cli.base.times import time_flag
 from cli.connecting.flags import add_asked, changes_cluster, find_admin
-from runtime.settings.flags import FlagParser, consenting, selecting
+from runtime.settings.flags import FlagParser, consenting, selecting, typed_only
 
 _OF_ONE_TABLE: Final = ("to", "with_settings", "without_protection")
 _OF_THE_WHOLE: Final = (
@@ -157,7 +157,11 @@ def _add_listing(commands: Any) -> None:
         default="",
         help="what to verify (default: all backups, and all tables with recovery on)",
     )
-    parser.add_argument("--latest", action="store_true", help="verify the newest cluster backup")
+    typed_only(
+        parser.add_argument(
+            "--latest", action="store_true", help="verify the newest cluster backup"
+        )
+    )
     _add_from(parser)
     parser.add_argument(
         "--verify", default="", metavar="BACKUP|TABLE", help="the same as `verify BACKUP|TABLE`"
