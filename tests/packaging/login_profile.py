@@ -1,24 +1,24 @@
-"""A profile of `aws login` gives its key. That needs the extra `aws`, so only `lowest.py` runs this file."""
+"""Checks that a profile of `aws login` gives its key. That needs the extra `aws`, which only `lowest.py` installs."""
 
 import hashlib
 import json
 import os
+import tempfile
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from unittest import mock
 
 from cli.connecting.credentials import Profiles
-from tests.integration.moving.test_credentials import aws, signer  # noqa: F401
+from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
 SESSION = "arn:aws:iam::111122223333:user/deployer"
 
 
-def test_a_profile_of_aws_login(aws, tmp_path, monkeypatch):  # noqa: F811
-    for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_"))]:
-        monkeypatch.delenv(name)
-    monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    cache = tmp_path / ".aws/login/cache"
+def log_in(home: Path) -> None:
+    """Do what `aws login` does."""
+    cache = home / ".aws/login/cache"
     cache.mkdir(parents=True)
-    (tmp_path / ".aws/config").write_text(f"[profile shop]\nlogin_session = {SESSION}\n")
+    (home / ".aws/config").write_text(f"[profile shop]\nlogin_session = {SESSION}\n")
     key = {
         "accessKeyId": "ASIALOGIN",
         "secretAccessKey": "secret",
@@ -29,5 +29,19 @@ def test_a_profile_of_aws_login(aws, tmp_path, monkeypatch):  # noqa: F811
     }
     token = {"accessToken": key, "refreshToken": "", "dpopKey": "", "clientId": ""}
     (cache / f"{hashlib.sha256(SESSION.encode()).hexdigest()}.json").write_text(json.dumps(token))
-    found = Profiles(dict(os.environ)).of_side("from", "shop", "eu-west-1", is_aws=True)
-    assert signer(aws, aws.endpoint(key=found)) == "ASIALOGIN"
+
+
+def main() -> None:
+    """Sign a call to a stand-in with that profile."""
+    with tempfile.TemporaryDirectory() as home:
+        log_in(Path(home))
+        variables = {"HOME": home, "AWS_EC2_METADATA_DISABLED": "true"}
+        with mock.patch.dict(os.environ, variables, clear=True):
+            key = Profiles(variables).of_side("from", "shop", "eu-west-1", is_aws=True)
+            aws = AwkwardSource(0, FRIENDLY, Clock(speed=0))
+            aws.endpoint(key=key).call("ListTables", {})
+    assert aws.calls[-1].key_id == "ASIALOGIN"
+
+
+if __name__ == "__main__":
+    main()

@@ -34,11 +34,10 @@ TESTS = (
     "tests/local/replicas/test_failures.py",
 )
 TESTS_OF_EXTRAS = {
-    "aws": "tests/packaging/login_profile.py",
     "kafka": "tests/local/triggers/test_destinations.py",
     "sql": "tests/integration/cli/analytics/test_read_columns.py",
 }
-"""These extras are installed last, since one raises the lowest version of botocore."""
+"""These extras are installed last, with `aws`, which raises the lowest version of botocore."""
 CORPUS = "get_item/ or imports/ or execute_statement/selects"
 """The part of the corpus that runs on a real cluster, over HTTP and gRPC, as an expression for pytest's `-k`."""
 
@@ -68,9 +67,11 @@ def main() -> None:
                 variables=variables,
             )
         with step("the extras"):
-            extras = [each for name in TESTS_OF_EXTRAS for each in EXTRAS[name]]
+            extras = [each for name in ("aws", *TESTS_OF_EXTRAS) for each in EXTRAS[name]]
             subprocess.run([*uv, *install, *wanted, *extras], check=True)
             run_pytest(python, *TESTS_OF_EXTRAS.values(), cwd=ROOT, variables=variables)
+            login = [python, "-m", "tests.packaging.login_profile"]
+            subprocess.run(login, cwd=ROOT, env=variables, check=True)
 
 
 if __name__ == "__main__":
