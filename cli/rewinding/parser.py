@@ -9,7 +9,7 @@ from typing import Any, Final
 from cli.base.consent import add_consent
 from cli.client.flags import add_dry_run, add_endpoint, add_pace, add_write_to_follower
 from cli.connecting.flags import add_asked
-from runtime.settings.flags import selecting
+from runtime.settings.flags import selecting, typed_only
 
 PARALLEL: Final = 32
 """Each request writes one item. This many reach the default pace even if a write takes 30 ms."""
@@ -60,18 +60,22 @@ def add_rewind(commands: Any) -> None:
         )
     )
     selecting(
-        parser.add_argument(
-            "--keys-from",
-            type=Path,
-            metavar="FILE",
-            help="rewind only the items whose keys are in this file: CSV with a header, or `quorate sql --json`",
+        typed_only(
+            parser.add_argument(
+                "--keys-from",
+                type=Path,
+                metavar="FILE",
+                help="rewind only the items whose keys are in this file: CSV with a header, or `quorate sql --json`",
+            )
         )
     )
     selecting(
-        parser.add_argument(
-            "--attribute",
-            metavar="NAME",
-            help="put back only this top-level attribute, and neither create nor delete items",
+        typed_only(
+            parser.add_argument(
+                "--attribute",
+                metavar="NAME",
+                help="put back only this top-level attribute, and neither create nor delete items",
+            )
         )
     )
     add_consent(
