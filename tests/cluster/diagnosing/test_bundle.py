@@ -266,8 +266,9 @@ def test_the_log_itself_has_no_key_item_or_secret(scene):
 
 def test_the_search_finds_planted_leaks(scene):
     assert MARK[:-1] in leaks(scene.cluster.log_path.read_bytes(), scene.secrets)
+    # The scene has a locked table, so the cluster is not healthy.
     assert scene.split_point in leaks(
-        scene.operator.run("status", "--json").encode(), scene.secrets
+        scene.operator.run("status", "--json", code=3).encode(), scene.secrets
     )
     data = MARK.encode()
     encoded = [base64.b64encode(b"x" * at + data + b"yy") for at in range(3)]
