@@ -30,7 +30,8 @@ with †: `--data-dir` is `QUORATE_DATA_DIR`. Of a flag with several names, the 
 _CONNECTING = """\
 ## Choosing a cluster
 
-A command that calls a cluster finds a local one by its data directory, and any other by the address of an admin.
+A command finds a local cluster by its data directory, and any other by the first ready admin of a list.
+That admin tells the endpoint: beyond loopback, only with `--cluster-tls`, whose CA is then trusted.
 These are the **cluster flags**:
 """
 _JSON = "print JSON, for programs"

@@ -107,6 +107,7 @@ def _first_answering(
     outcomes: queue.SimpleQueue[tuple[str, str, str]] = queue.SimpleQueue()
 
     def attempt(url: str) -> None:
+        fault = ""
         for bundle, tls in contexts.items():
             fault, may_verify_otherwise = _fault_of(url, tls, cluster_id)
             if not may_verify_otherwise:

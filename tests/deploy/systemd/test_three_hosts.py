@@ -254,6 +254,8 @@ def test_a_function_cannot_read_the_master_key_and_is_held_to_its_memory(cluster
 def test_writes_go_on_without_a_host_and_it_returns_by_itself(cluster):
     cluster.network.power_off(HOSTS[0])  # the one that the application is connected to
     cluster.wait_for_writes()
+    console = cluster.shell("unset AWS_CA_BUNDLE; quorate console --no-browser; exit")
+    assert console in [f"https://{name}:8000/console/" for name in (ENDPOINT, *HOSTS[1:])]
     cluster.network.boot(HOSTS[0])
     cluster.shell("quorate wait")
     assert [cluster.show(HOSTS[0], unit, "ActiveState") for unit in UNITS] == ["active"] * 3
