@@ -22,6 +22,7 @@ from collections.abc import Generator
 from functools import lru_cache
 from typing import Final, NoReturn, TypeAlias, TypeVar
 
+from datamodel.errors import ValidationError
 from datamodel.partiql.syntax import (
     Assignment,
     BagLiteral,
@@ -266,15 +267,15 @@ class _Parser:
             self.expect(TokenType.RIGHT_PAREN)
             operation = Operation("in", (left, ListLiteral(elements, token.at)), token.at)
         else:
-            if self.tokens[self.index + 1].type in (TokenType.END, TokenType.SEMICOLON):
-                self.fail("Missing right-hand side expression of infix operator")
             self.next()
+            if self.tokens[self.index].type in (TokenType.END, TokenType.SEMICOLON):
+                self.fail("Missing right-hand side expression of infix operator")
             right = yield binding
             operands: tuple[Expression, ...] = (left, right)
             if operator == "between":
-                word = self.next()
-                if word.text != "and" or word.type is not TokenType.OPERATOR:
+                if (word := self.token).text != "and" or word.type is not TokenType.OPERATOR:
                     self.fail("Expected AND keyword")
+                self.next()
                 if self.token.type is TokenType.END:
                     self.fail("Expected expression after AND")
                 operands = (*operands, (yield binding))
@@ -373,8 +374,8 @@ class _Parser:
                 self.next()
                 return Operation("not", ((yield _PRECEDENCE["not"]),), token.at)
             case TokenType.OPERATOR:
-                self.next()
-                if token.text == "@" and self.token.type in _NAMES:
+                if token.text == "@" and self.tokens[self.index + 1].type in _NAMES:
+                    self.next()
                     return self.atom()
                 return self.fail("Unexpected operator")
             case _:
@@ -615,6 +616,30 @@ class _Parser:
         has_alias = self.alias()
         where = yield from self.where()
         return DeleteStatement(target, where, self.returning(), has_alias, at)
+
+
+class _PlainParser(_Parser):
+    """Takes no aliases and one table, as the service does. Otherwise a misspelled keyword passes for an alias."""
+
+    def alias(self) -> bool:
+        return False
+
+    def sources(self) -> _Rule[tuple[tuple[Expression, ...], bool]]:
+        return ((yield from self.simple_path()),), False
+
+
+def stop_of(text: str) -> int | None:
+    """Return the index of the token at which a statement cannot go on, or None if it is read to its end.
+
+    Raises:
+        ValidationError: The text cannot be cut into tokens.
+    """
+    parser = _PlainParser(text)
+    try:
+        parser.statement()
+    except ValidationError:
+        return parser.index
+    return None
 
 
 def _parse(text: str) -> Expression:

@@ -53,7 +53,7 @@ from datamodel.partiql.syntax import (
 from datamodel.partiql.truths import is_plain, plain
 from datamodel.partiql.values import Parameters, fields_of, value_of
 
-_AGGREGATES: Final = frozenset(("count", "sum", "avg", "min", "max"))
+AGGREGATES: Final = frozenset(("count", "sum", "avg", "min", "max"))
 _ARITHMETIC: Final = {"+": "+", "-": "-", "pos": "+", "neg": "-"}
 """The service takes a sign for arithmetic that lacks an operand."""
 _ALIASING: Final = "Aliasing is not supported"
@@ -460,7 +460,7 @@ class _AssignedReader(OperandReader):
             raise ValidationError(
                 f"The function is not allowed in an update expression; function: {call.name}"
             )
-        if call.name in _AGGREGATES:
+        if call.name in AGGREGATES:
             raise ValidationError(f"Unsupported token in expression: {call.name} at {call.at}")
         raise unrecognised(call)
 

@@ -1,8 +1,10 @@
-"""The console's own operations: signing in and out, and the calls that the acting admin answers."""
+"""The console's own operations: signing in and out, describing statements, and what the acting admin answers."""
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+import msgspec
 
 from catalog.backups.jobs import why_no_archives
 from catalog.identities.console_sessions import sign_out
@@ -15,10 +17,17 @@ from datamodel.errors import (
 from datamodel.policies.principals import Principal
 from router.access.authentication import console_session_of
 from router.services.console.relay import relay
+from router.services.console.statements import equalities_of, find_mistake
 from router.services.serving import Handler, Implementation, ServiceCall
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.encryption.store_keys import is_encrypting
 from runtime.process.relay import CALLS
+
+_STATEMENT_LENGTH_MAX: Final = 8192
+
+
+class _StatementRequest(msgspec.Struct):
+    statement: Annotated[str, msgspec.Meta(max_length=_STATEMENT_LENGTH_MAX)]
 
 
 async def _hello(_request: None, call: ServiceCall) -> dict[str, Any]:
@@ -46,6 +55,17 @@ async def _sign_in(_request: None, call: ServiceCall) -> dict[str, Any]:
 
 async def _relay(_request: None, call: ServiceCall) -> bytes:
     return await relay(call.name, call.body, call)
+
+
+async def _describe_statement(_request: None, call: ServiceCall) -> dict[str, Any]:
+    """Return what the parser sees in a statement. It reads no table, and so needs no permission."""
+    try:
+        text = msgspec.json.decode(call.body, type=_StatementRequest).statement
+    except (ValueError, RecursionError):
+        raise ValidationError(
+            f"The call needs a statement of at most {_STATEMENT_LENGTH_MAX} characters."
+        ) from None
+    return {"mistake": find_mistake(text), "equalities": equalities_of(text)}
 
 
 async def _sign_out(_request: None, call: ServiceCall) -> dict[str, Any]:
@@ -79,6 +99,7 @@ async def _authenticate(call: ServiceCall) -> Principal:
 
 
 HANDLERS: Final[Mapping[str, Handler]] = {
+    "DescribeStatement": _describe_statement,
     "Hello": _hello,
     "SignIn": _sign_in,
     "SignOut": _sign_out,
@@ -97,15 +118,15 @@ class Console(Implementation):
         return UnknownOperationError("The console has no such call.")
 
     async def admit(self, call: ServiceCall) -> None:
-        """Check the signature of a relayed call, so that a caller without a key costs the admin nothing.
+        """Check the signature, so that a caller without a key costs the admin and the parser nothing.
 
         `Hello` needs no signature. `SignIn` and `SignOut` check theirs in every mode.
         """
-        if call.name in CALLS:
+        if call.name not in ("Hello", "SignIn", "SignOut"):
             await super().admit(call)
 
     async def decode(self, call: ServiceCall) -> None:
-        """Decode nothing: only relayed calls have parameters, and the admin reads those."""
+        """Decode nothing, so that the audit trail records no statement. Handlers and the admin read the body."""
 
     async def authorise(self, call: ServiceCall) -> None:
         """Require nothing: the admin authorises relayed calls, and the others need no permission."""

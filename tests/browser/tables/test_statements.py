@@ -41,11 +41,24 @@ MISTAKES = {
     "SELECT * FROM letters.by-kind": 'double quotes: "letters"."by-kind"',
     "SELECT * FROM order": 'double quotes: "order"',
     "UPDATE my-letters SET a = 1 WHERE pk = 'a'": "Line 1, column 8: write the name in double quotes",
+    "INSERT INTO letters VALUES {'pk':'x'}": "Line 1, column 21: write VALUE and one item",
+    "DROP TABLE letters": "Line 1, column 1: there is no statement DROP. PartiQL has SELECT,",
+    "DESCRIBE letters": "Line 1, column 1: there is no statement DESCRIBE.",
+    "SELECT * FROM letters WERE pk = 'a'": "column 23: WERE cannot stand here. Did you mean WHERE?",
+    "\n SELECT *\nFROM letters WHERE\npk = '🎉' ADN sk = 1": "Line 4, column 10: ADN cannot stand here",
+    f"{WHERE}pk = 'a' ODER BY sk": "Line 1, column 38: ODER cannot stand here. Did you mean ORDER?",
+    "UPDATE letters SET a = 1 b = 2 WHERE pk = 'a'": "column 26: a comma is missing before b.",
+    "SELECT pk sk FROM letters": "Line 1, column 11: a comma is missing before sk.",
+    "SELECT COUNT(*) FROM letters": "column 8: DynamoDB has no aggregates such as COUNT. The command quorate sql",
+    "SELECT pk, update FROM letters": "Line 1, column 12: update is a reserved word",
+    "SELECT FROM": "Line 1, column 12: the statement ends too early, after FROM.",
+    "SELECT * FROM WHERE a = 1": "Line 1, column 15: WHERE cannot stand here.",
+    f"{WHERE}a = ": "Line 1, column 32: the statement ends too early, after =.",
+    'INSERT INTO letters VALUE {"pk": 1}': "column 28: double quotes name an attribute",
+    'DELETE FROM letters WHERE pk = "a" AND sk = 1': "column 32: double quotes name an attribute",
 }
 UNEXPLAINED = [
-    "SELECT FROM",
-    "SELECT * FROM WHERE a = 1",
-    f"{WHERE}a = ",
+    "SELECT * FROM letters LIMIT 1",
     'SELECT * FROM "letters"."no-such"',
 ]
 
@@ -82,6 +95,7 @@ def test_a_refusal_has_awss_text_and_then_the_place_and_the_cause(console, dynam
     console.check_accessibility()
     for statement in UNEXPLAINED:
         run(page, statement)
+        expect(alert.locator("[aria-busy=false]")).to_be_attached()
         expect(alert).to_have_text(answer_of_the_api(statement))
     run(page, "SELECT * FROM nothing_like_it")
     expect(alert).to_contain_text('there is no table "nothing_like_it".')
@@ -89,6 +103,28 @@ def test_a_refusal_has_awss_text_and_then_the_place_and_the_cause(console, dynam
 
     reserved = "async () => (await import('./pages/items/logic/mistakes.js')).RESERVED"
     assert page.evaluate(reserved) == sorted(KEYWORDS)
+
+
+def test_text_in_double_quotes_and_a_missing_key_are_named(console, dynamodb):
+    create_table(dynamodb, "hinted", key("p1") | {"n": {"N": "1"}})
+    page = console.open("items/hinted?tab=partiql")
+    console.allow_refusals()
+    hint = page.get_by_text("double quotes name an attribute")
+    for where in ('pk = "p1"', "pk IN ['x', \"p1\"]", 'begins_with("pk", "p1")'):
+        run(page, f"SELECT * FROM hinted WHERE {where}")
+        expect(page.get_by_text("0 items returned")).to_be_visible()
+        expect(hint).to_contain_text("""If "p1" is text, write 'p1'.""")
+    run(page, 'SELECT * FROM "hinted" WHERE "n" > "sk"')
+    expect(page.get_by_text("0 items returned")).to_be_visible()
+    expect(hint).to_have_count(0)
+
+    for where, cause in {
+        "pk = 'p2' AND sk = 1": "No item has this key",
+        "pk = 'p1' AND 1 = sk AND n = 5": "An item has this key, but the rest of the WHERE clause is false",
+        "n = 1 AND pk = 'p1' AND sk = 2": "No item has this key",
+    }.items():
+        run(page, f"UPDATE hinted SET n = 2 WHERE {where}")
+        expect(page.get_by_role("alert")).to_contain_text(f"The conditional request failed{cause}")
 
 
 def test_a_filter_fills_its_pages_and_all_of_them_are_exported(console, dynamodb):

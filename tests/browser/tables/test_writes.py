@@ -87,6 +87,22 @@ def test_a_held_key_and_a_double_click_run_a_statement_once(console, dynamodb):
     assert len(sent) == 2
 
 
+def test_a_statement_whose_answer_was_lost_may_have_taken_effect(console, dynamodb):
+    create_table(dynamodb, "doubted", key("a") | {"n": {"N": "0"}})
+    page = console.open("items/doubted?tab=partiql")
+    field(page, "Statement").fill(RAISE.format("doubted"))
+    lose_answer(console, page.get_by_role("main"), "Run", "ExecuteStatement")
+    assert stored(dynamodb, "doubted")[0]["n"] == {"N": "1"}
+
+    delayed = Delayed(page, "ExecuteStatement")
+    field(page, "Statement").fill("SELECT * FROM doubted")
+    press(page, "Run")
+    delayed.next().abort()
+    expect(page.get_by_role("alert")).to_contain_text("does not answer")
+    expect(page.get_by_text("it may have taken effect")).to_have_count(0)
+    assert "ERR_FAILED" in console.errors.pop()
+
+
 def test_a_statement_on_its_way_is_neither_repeated_nor_left(console, dynamodb):
     create_table(dynamodb, "awaited", key("a") | {"n": {"N": "0"}})
     page = console.open("items/awaited?tab=partiql")

@@ -18,6 +18,16 @@ def server():
         yield running
 
 
+def test_a_statement_is_described_only_to_a_caller_with_a_key(server):
+    def describe(statement, **signing):
+        return call(server.http, "DescribeStatement", {"statement": statement}, **signing)
+
+    assert describe("DROP t", key=None)["code"] == "MissingAuthenticationTokenException"
+    assert describe("DROP t".ljust(8192), key=server.new_user("parser"))["mistake"]["offset"] == 0
+    for wrong in ("DROP t".ljust(8193), 1, "\ud800"):
+        assert describe(wrong)["code"] == "ValidationException"
+
+
 def session_of(server, key):
     now_s = int(time.time()) + call(server.http, "Hello", key=None)["skipped_s"]
     token = f"console:1:{secrets.token_hex(16)}:{now_s + SESSION_S_MAX}:{key.token or ''}"

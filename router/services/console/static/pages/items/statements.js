@@ -1,18 +1,18 @@
 // PartiQL: an editor that completes names, the results, and the statements of this session.
-import { dynamodb } from "../../api.js";
+import { admin, dynamodb } from "../../api.js";
 import { plural } from "../../format.js";
 import { Opener } from "../../forms.js";
 import { useKept } from "../../kept.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../../lib.js";
 import { isPageHeld } from "../../route.js";
 import { currentSession, setSession } from "../../session.js";
-import { Card, Checkbox, Dialog, ErrorBox, Loading, Notice, Table, TextArea, useHold, useLoad } from "../../ui.js";
-import { CallCode, LongCode } from "./call.js";
+import { Card, Checkbox, Dialog, ErrorBox, Loading, LostAnswer, Notice, Table, TextArea, useHold, useLoad } from "../../ui.js";
+import { CallCode, LongCode, currentItem } from "./call.js";
 import { ItemGrid, Pager, usePages } from "./grid.js";
 import { complete, identifier, isRead, tableOf } from "./logic/completion.js";
 import { writeJson } from "./logic/json.js";
 import { explain } from "./logic/mistakes.js";
-import { cut, indexesOf, keysOf } from "./logic/values.js";
+import { cut, indexesOf, keyOf, keysOf } from "./logic/values.js";
 import { listTables } from "./names.js";
 import { readPage } from "./reading.js";
 import { ExportDialog } from "./transfer.js";
@@ -98,6 +98,26 @@ function Editor({ text, known, onChange, onRun }) {
   </div>`;
 }
 
+const describe = (text, options) => admin("DescribeStatement", { statement: text.trim() }, options);
+
+/** The API has one error for a missing item and for a false condition. Asking it for the item would need a permission. */
+async function whyNotMet(text, options) {
+  const { equalities } = await describe(text, options);
+  const { Table } = await dynamodb("DescribeTable", { TableName: tableOf(text) }, options);
+  const item = await currentItem(Table, keyOf(Table, equalities), options);
+  return item ? "An item has this key, but the rest of the WHERE clause is false for it." : "No item has this key.";
+}
+
+/** Return what the console can add to the `error` that a statement got, or "". */
+async function causeOf(text, error, known, options) {
+  if (error.code === "ConditionalCheckFailedException") {
+    return whyNotMet(text, options).catch(() => "Either no item has this key, or the rest of the WHERE clause is false.");
+  }
+  if (!["ValidationException", "ResourceNotFoundException"].includes(error.code)) return "";
+  const { mistake } = error.code === "ValidationException" ? await describe(text, options) : {};
+  return explain(text, error, known, mistake);
+}
+
 /** The results of `call`, which was made from `text`. `isCurrent` tells that the editor still shows it. */
 function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
   const { request } = call;
@@ -114,10 +134,12 @@ function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
   useHold(() => !reads && pages.isLoading);
   const cost = `${units} capacity ${units === 1 ? "unit" : "units"} consumed`;
   const { error } = pages;
+  const cause = useLoad(async (options) => error && causeOf(text, error, known, options), [error, known.tables.length]);
   const explained = error && {
     code: error.code,
-    message: html`${error.message}<div>${explain(text, error, known.tables)}</div>`,
+    message: html`${error.message}<div aria-busy=${String(cause.isLoading)}>${cause.data}</div>`,
   };
+  const hint = reads && items?.length === 0 && explain(text, {}, known);
   // A user who may not describe the table can still export what a statement returns.
   const table = known.table || { TableName: tableOf(text), KeySchema: [] };
   const actions = reads && items && html`<${Opener} label="Export" disabled=${!isCurrent}>
@@ -126,6 +148,8 @@ function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
   // No button repeats a failed statement: a write that got no answer may have happened.
   return html`<${Card} title="Result" actions=${actions}>
     <${ErrorBox} error=${explained} />
+    ${!reads && error?.isOutcomeUnknown && html`<${LostAnswer} />`}
+    ${hint && html`<${Notice}>${hint}<//>`}
     ${news && html`<${Notice} tone="good">${news}<//>`}
     ${actions && !isCurrent && html`<${Notice}>The statement has changed since this run. Run it to export its items.<//>`}
     ${pages.isLoading && html`<${Loading} />`}

@@ -1,4 +1,5 @@
 // Where a refused PartiQL statement is wrong, and why. The API answers with AWS's texts, which often name neither.
+// Mistakes of grammar are found by the router's parser (router/services/console/statements.py).
 
 import { identifier, isBeforeTable, isComment, nameOf, tokensOf } from "./completion.js";
 import { cut } from "./values.js";
@@ -23,9 +24,6 @@ export const RESERVED = `
   update upper usage user using value values varchar varying view when whenever where with work write zone`
   .trim()
   .split(/\s+/);
-/** Those of them that statements are made of. */
-const GRAMMAR = `all and as asc between by delete desc exists from in insert into is limit modified new not old or order
-  remove returning select set update value where`.split(/\s+/);
 const CURLY_QUOTE = /[‘’‚“”„]/;
 const QUOTES = `Write text in straight single quotes ('text'), and names in straight double quotes ("name").`;
 const TYPOS_MAX = 2;
@@ -74,13 +72,22 @@ function unquotedTable(text, token, tables) {
   return advice(...[nameOf(table), index].filter(Boolean));
 }
 
-/** Return {start, cause} for a reserved word that stands where an attribute's name does. */
-function reservedName({ word, start }, before = "", after = "") {
-  if (!RESERVED.includes(word.toLowerCase()) || /^(is|not|as)$/i.test(before) && !/^[=<>!]/.test(after)) return undefined;
-  const isName = GRAMMAR.includes(word.toLowerCase())
-    ? before === "." || (/^(where|and|or|set|select|,|\()$/i.test(before) && /^([=>!,]|from)$/i.test(after))
-    : after !== "(";
-  return isName ? { start, cause: `${word} is a reserved word. As a name, it needs double quotes: ${identifier(word)}.` } : undefined;
+/** Return {start, cause} for a name in double quotes that stands where text would, and is no known attribute. */
+function quotedText(tokens, attributes) {
+  const isInsert = /^insert$/i.test(tokens[0]?.word);
+  const open = [];
+  for (const [place, { word, start }] of tokens.entries()) {
+    const before = tokens[place - 1]?.word ?? "";
+    if (/^[([]$/.test(word)) open.push(before);
+    else if (/^[)\]]$/.test(word)) open.pop();
+    const isListed = /^[,([]$/.test(before) && /^in$/i.test(open.at(-1));
+    const isArgument = before === "," && /^(begins_with|contains)$/i.test(open.at(-1));
+    const isValue = isListed || isArgument || /^([=<>:{]|between)$/i.test(before);
+    if (word[0] !== '"' || !isValue || (!isInsert && attributes.includes(nameOf(word)))) continue;
+    const text = `'${nameOf(word).replaceAll("'", "''")}'`;
+    return { start, cause: `double quotes name an attribute. If ${word} is text, write ${text}.` };
+  }
+  return undefined;
 }
 
 /** Levenshtein's distance. */
@@ -105,24 +112,30 @@ function missingTable({ word, start }, tables) {
   return { start, cause: `there is no table ${identifier(cut(name, 255))}.${question}` };
 }
 
-function findMistake(text, { code, message }, tables) {
+function findMistake(text, { code, message }, { tables, attributes }, parsed) {
   const all = tokensOf(text);
   const tokens = all.filter((token) => !isComment(token));
   const table = tokens.find((_, place) => isBeforeTable(tokens[place - 1]));
   if (code === "ResourceNotFoundException") return table && (unquotedTable(text, table, tables) ?? missingTable(table, tables));
-  if (code !== "ValidationException") return undefined;
-  if (!message.includes("wasn't well formed")) return unquotedTable(text, table, tables);
-  return (
-    all.map((token, place) => wrongToken(token, all[place + 1])).find(Boolean) ??
-    wrongBlank(text, all) ??
-    unquotedTable(text, table, tables) ??
-    tokens.map((token, place) => reservedName(token, tokens[place - 1]?.word, tokens[place + 1]?.word)).find(Boolean)
-  );
+  if (code !== "ValidationException") return quotedText(tokens, attributes);
+  const isMalformed = message.includes("wasn't well formed");
+  if (isMalformed && !parsed) {
+    return all.map((token, place) => wrongToken(token, all[place + 1])).find(Boolean) ?? wrongBlank(text, all);
+  }
+  // The parser counts characters, not UTF-16 units, and has not seen the blanks in front.
+  const blanks = text.length - text.trimStart().length;
+  const found = parsed && { start: [...text].slice(0, blanks + parsed.offset).join("").length, cause: parsed.cause };
+  const unquoted = unquotedTable(text, table, tables);
+  if (unquoted && !(found?.start < unquoted.start)) return unquoted;
+  return found ?? quotedText(tokens, attributes);
 }
 
-/** Return sentences with the place and the cause of the `error` that `text` got, or "". `tables` has the known names. */
-export function explain(text, error, tables) {
-  const mistake = findMistake(text, error, tables);
+/**
+ * Return sentences with the place and the cause of the `error` that `text` got, or "". An `error` of {} stands for an
+ * empty result. `known` has the names of `tables` and `attributes`, and `parsed` is the parser's mistake, if any.
+ */
+export function explain(text, error, known, parsed) {
+  const mistake = findMistake(text, error, known, parsed);
   if (!mistake) return "";
   const lines = text.slice(0, mistake.start).split("\n");
   return `Line ${lines.length}, column ${[...lines.at(-1)].length + 1}: ${mistake.cause}`;
