@@ -149,7 +149,10 @@ def test_sizes_are_unknown_while_the_only_node_hangs(context, tmp_path):
             expect(stored).to_have_text("Stored–size unknown")
             row = page.get_by_role("table", name="Busiest tables").get_by_role("row", name="table0")
             expect(row.get_by_role("cell")).to_contain_text(["table0", "–", "–", "–", "–"])
-            expect(page.get_by_text("table4 and 4 more.").first).to_be_visible()
+            names = ", ".join(f"table{number}" for number in range(9))
+            expect(page.get_by_text(f"This concerns {names}.").first).to_be_visible()
+            expect(page.get_by_role("alert").filter(has_text="history")).to_be_visible()
+            expect(page.get_by_text("No requests in this time.")).to_have_count(0)
         finally:
             cluster.resume(node["name"])
         assert console.errors == []

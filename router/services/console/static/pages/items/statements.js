@@ -8,7 +8,7 @@ import { isPageHeld } from "../../route.js";
 import { currentSession, setSession } from "../../session.js";
 import { Card, Checkbox, Dialog, ErrorBox, Loading, LostAnswer, Notice, Table, TextArea, useHold, useLoad } from "../../ui.js";
 import { CallCode, LongCode, currentItem } from "./call.js";
-import { ItemGrid, Pager, usePages } from "./grid.js";
+import { ItemGrid, Pager, usePages, whyEmpty } from "./grid.js";
 import { complete, identifier, isRead, tableOf } from "./logic/completion.js";
 import { writeJson } from "./logic/json.js";
 import { explain } from "./logic/mistakes.js";
@@ -128,7 +128,7 @@ function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
     seen.add(tableOf(text), page.items);
     return page;
   });
-  const { items, next, units } = pages.data ?? {};
+  const { items, units } = pages.data ?? {};
   const first = tableKeys.filter((name) => items?.some((item) => Object.hasOwn(item, name)));
   const reads = isRead(request.Statement);
   useHold(() => !reads && pages.isLoading);
@@ -160,7 +160,7 @@ function Results({ run: { call, text, tableKeys }, isCurrent, known, seen }) {
       items &&
       (reads || items.length > 0) &&
       html`<${ItemGrid} items=${items} first=${first} onOpen=${setOpened}
-        empty=${next ? "Nothing has matched so far. The next page reads on." : "No items."} />`
+        empty=${whyEmpty(pages)} />`
     }
     <${Pager} pages=${pages} />
     ${opened && html`<${Dialog} title="Item" isWide onClose=${() => setOpened(null)}><${LongCode}

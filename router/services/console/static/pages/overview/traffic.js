@@ -68,7 +68,7 @@ export function TrafficCharts({ state: { data, error, reload } }) {
     .map(([name, label], colour) => data?.[name].some(Boolean) && { label, colour, values: rates(data[name], data) })
     .filter(Boolean);
   const latency = data ? [{ label: "Median", values: data.p50 }, { label: "p99", values: data.p99, colour: 3 }] : [];
-  const shared = { times: data?.times ?? [], height: 150, empty: data ? "No requests in this time." : "" };
+  const shared = { times: data?.times ?? [], height: 150, empty: data && !error ? "No requests in this time." : "" };
   return html`<${ErrorBox} error=${error} onRetry=${reload} />
     <div class="grid">
       <${Card} title="Requests a second"><${Chart} label="Requests a second" series=${requests} ...${shared} /><//>
