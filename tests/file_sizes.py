@@ -87,7 +87,7 @@ FILES = Ratchet(
             740, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
-            820, "the attempts, answers and timeouts of a request are one state machine"
+            830, "the attempts, answers and timeouts of a request are one state machine"
         ),
     },
 )
@@ -100,21 +100,19 @@ PACKAGES = Ratchet(
     advice="Delete as much as you add",
     exceptions={
         "datamodel": Allowance(22_900, "PartiQL's paths and operands at any depth"),
-        "catalog": Allowance(20_350, "the members of each answer about a table"),
+        "catalog": Allowance(21_150, "versions of a region's settings, and wrong clocks"),
         "services": Allowance(11_550, "its size when this ratchet began"),
-        "proto": Allowance(3_900, "erasures in the batches between regions"),
-        "runtime": Allowance(27_700, "the time slice, and the scheduler of jobs"),
+        "proto": Allowance(3_950, "the heartbeats of routers and admins"),
+        "runtime": Allowance(28_300, "processes report themselves"),
         "raft": Allowance(7_150, "leases go on during a sync"),
-        "router": Allowance(37_450, "transactions that are known by their meaning"),
-        "storagenode": Allowance(
-            49_550, "keys hidden in buckets, their conversion, and recovery of a prefix"
-        ),
-        "admin": Allowance(49_850, "restores and verifications give way to clients"),
-        "cli": Allowance(43_550, "readers that account for every member of a file"),
+        "router": Allowance(37_800, "searches of the audit trail"),
+        "storagenode": Allowance(49_700, "nodes know the routers and admins"),
+        "admin": Allowance(51_900, "one verdict on health, and all routers' audit trails"),
+        "cli": Allowance(46_800, "falling back, lists of admins, and rewinds by attribute"),
         "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(269_450, "real files for seeds, and Kafka's errors"),
+        "tests": Allowance(276_400, "ways back, the runbook, and the console's cases"),
         "deploy": Allowance(1_250, "its size when this ratchet began"),
-        "docs": Allowance(850, "its size when this ratchet began"),
+        "docs": Allowance(870, "shared flags are explained once"),
     },
 )
 

@@ -65,7 +65,7 @@ def add_rewind(commands: Any) -> None:
                 "--keys-from",
                 type=Path,
                 metavar="FILE",
-                help="rewind only the items whose keys are in this file: CSV with a header, or `quorate sql --json`",
+                help="rewind only the items with the keys in this file: CSV with a header, or `quorate sql --json`",
             )
         )
     )

@@ -1,4 +1,4 @@
-"""Checks that a profile of `aws login` gives its key. That needs the extra `aws`, which only `lowest.py` installs."""
+"""Checks that a profile of `aws login` gives its key. `lowest.py` runs this with the extra `aws`."""
 
 import hashlib
 import json
