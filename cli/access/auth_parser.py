@@ -189,7 +189,7 @@ def add_encryption(commands: Any) -> None:
         description="Show whether disks and backups are encrypted, what needs each key, and which keys can "
         "be removed. `on` encrypts a running cluster, for good. "
         "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that. "
-        "`allow-scans` lets tables that 1.0.0rc2 has converted serve parallel Scans and bare start keys again.",
+        "`allow-scans` lets tables that 1.0.0rc2 has converted serve parallel Scans and any start key again.",
     )
     parser.set_defaults(run=_ask_encryption)
     changes_cluster(parser, lambda flags: flags.action != "status")

@@ -299,7 +299,8 @@ def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
     yield from (f"  {line}" for line in (*state.work, *state.troubles))
     if state.refusing_scans:
         yield (
-            f"  these converted tables refuse parallel Scans and bare start keys: {some(state.refusing_scans)}. "
+            "  these converted tables refuse parallel Scans, and start keys that a program has built: "
+            f"{some(state.refusing_scans)}. "
             "Once no Scan from before the conversion can go on, run `quorate encryption allow-scans TABLE`"
         )
 

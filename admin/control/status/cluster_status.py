@@ -130,6 +130,7 @@ def cluster_status(
     )
     contents = {each.group: (each.item_count, each.size_bytes) for each in partitions}
     work = long_work(view, reports, contents, backfills or {}, now_ms)
+    names = {table.table_id: table.name for table in view.tables.values()}  # a move has only the id
     return admin_pb2.ClusterStatusResponse(
         cluster_id=cluster_id,
         nodes=nodes,
@@ -144,7 +145,7 @@ def cluster_status(
                 job_id=job.job_id,
                 kind=job.kind,
                 step=job.step,
-                table_name=job.table_name,
+                table_name=job.table_name or names.get(job.table_id, ""),
                 created_ms=job.created_ms,
                 progress=job_blocker(view, job)
                 or release_blocker(job, view.tables_by_id.get(job.table_id))

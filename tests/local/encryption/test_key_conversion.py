@@ -419,7 +419,7 @@ async def test_segments_and_bare_keys_are_refused_until_an_operator_allows_them(
                 assert "can still begin" in (await allow_scans(cluster, "orders", "--yes")).err
             await cluster.until(lambda view: view.tables["orders"].converted_from and not view.jobs)
         said = await cluster.said("encryption")
-        assert "refuse parallel Scans and bare start keys: orders" in said
+        assert "refuse parallel Scans, and start keys that a program has built: orders" in said
         with pytest.raises(
             Refused,
             match=r"ValidationException.*Table orders refuses parallel Scans.*allow-scans orders.*in all of them",

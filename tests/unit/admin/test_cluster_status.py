@@ -295,6 +295,8 @@ def test_a_job_that_moves_a_replica_says_why():
         "group 2, n1 to n4: drained",
         "group 2, to n4: one more",
     ]
+    shown = status(REPORTS, [TABLE, *PARTITIONS, *NODES, *jobs]).jobs
+    assert {job.table_name for job in shown} == {TABLE.name}
 
 
 def test_a_replica_that_is_missing():
