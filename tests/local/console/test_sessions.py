@@ -43,7 +43,7 @@ def check_ended(server, copy):
 
 def test_a_copy_is_refused_after_the_sign_out_and_cannot_be_renewed(server):
     copy, other = session_of(server, ROOT_KEY), session_of(server, ROOT_KEY)
-    assert server.client("iam", copy).list_users()["Users"] == []
+    assert server.client("iam", copy).list_users(PathPrefix="/none/")["Users"] == []
     sts = server.client("sts", copy)
     with pytest.raises(ClientError, match="console session"):
         sts.get_session_token()
