@@ -81,6 +81,7 @@ def test_a_table_gets_back_the_window_that_its_catalog_has_missed(it, way, befor
         it.regions.in_admin(admin, admin.product.backups.reconciler.begin_anew(table_id, "a gap"))
     else:
         it.switch_recovery(B, is_on=True)
+    it.write(B)  # with a node away, the window can take seconds to begin
     lost_s = it.write(B, "lost", "secret")
     it.regions.run(3.0)
     go_back()
@@ -89,6 +90,7 @@ def test_a_table_gets_back_the_window_that_its_catalog_has_missed(it, way, befor
     it.restart_admins()
     assert it.restored(B, "lost", "--time", str(lost_s)) == {"lost", "secret"}
     assert it.restored(B, "later", "--time", str(later_s)) == {"later"}
+    it.regions.run(10.0)  # the restored tables make their first copies
     assert not it.at[B].quorate("backups", "verify", patience_s=100).code
     assert it.erase(B, "secret").shown["erasures"]
     assert it.restored(B, "erased", "--time", str(lost_s)) == {"lost"}

@@ -45,7 +45,9 @@ class Scene:
         """Put items, and return a time that has them once the archive does."""
         for name in names:
             self.regions.must(region, "PutItem", TableName=TABLE, Item=key_of(name))
-        at_s = int(self.now_s()) + 1
+        at_s = (
+            int(self.now_s() + 0.5) + 1
+        )  # the nodes' clocks can be half a second ahead of this one
 
         def latest_s():
             shown = self.regions.must(region, "DescribeContinuousBackups", TableName=TABLE)
