@@ -103,6 +103,7 @@ class ClusterClock(Collector):
         self.is_agreed = is_shared
         self.is_far_off = False
         self.seen = SeenTime()
+        self._has_seen_more = asyncio.Event()
         self._machine, self._now, self._voter, self._is_shared = machine, now, voter, is_shared
         self._loop = asyncio.get_running_loop()
         self._estimate = self._own = machine() - now()
@@ -148,6 +149,12 @@ class ClusterClock(Collector):
         self._is_founder = True
         if self.is_agreed:
             self._pause.trust()
+            self._poll()  # until the trusted time is stored, a restart looks like a long gap
+
+    async def wait_until_seen_changes(self) -> None:
+        """Return when `seen` has changed since the last call."""
+        await self._has_seen_more.wait()
+        self._has_seen_more.clear()
 
     def hold_deletions(self) -> None:
         """Pause deletions in the whole cluster. Call this before older data comes into service.
@@ -237,6 +244,7 @@ class ClusterClock(Collector):
         self._decide()
         if self._voter is not None and self.is_agreed:
             self.seen = self.seen.at(self._now() + self._estimate, self._pause.report().untrusted_s)
+            self._has_seen_more.set()
         self._log_pause()
         self._round += 1
         by_zone = defaultdict(list)

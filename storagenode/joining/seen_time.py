@@ -4,7 +4,7 @@ import asyncio
 import logging
 from typing import Protocol
 
-from runtime.clocks.cluster_clock import POLL_S, ClusterClock
+from runtime.clocks.cluster_clock import ClusterClock
 from runtime.clocks.long_gaps import STORE_S_MAX, SeenTime
 
 log = logging.getLogger(__name__)
@@ -37,4 +37,4 @@ async def keep(file: SeenTimeFile, clock: ClusterClock, gap_s_max: float) -> Non
             except OSError as error:  # an older time can only prolong a pause
                 log.warning("the cluster's time is not stored", extra={"reason": str(error)})
                 await asyncio.sleep(STORE_S_MAX)
-        await asyncio.sleep(POLL_S)
+        await clock.wait_until_seen_changes()

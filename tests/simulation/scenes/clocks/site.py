@@ -63,7 +63,7 @@ class Shop(Installation):
 
 
 @contextmanager
-def shop(nodes=3, partitions=1, seed=2, is_tracing=False, buckets=None):
+def new_shop(nodes=3, seed=2, is_tracing=False, buckets=None):
     with (
         mock.patch.object(Process, "DRIFT", 0.0),
         mock.patch.multiple(processes, SCRUB_INTERVAL_S=0.0, SHARD_AGE_S=4000.0),
@@ -72,7 +72,12 @@ def shop(nodes=3, partitions=1, seed=2, is_tracing=False, buckets=None):
         world.archive_store, world.buckets = SimStore(world), buckets
         network = Network(world)
         network.delay = lambda: 0.0005
-        site = Shop(world, directory, network, "old.", nodes)
+        yield Shop(world, directory, network, "old.", nodes)
+        assert not error_log.found
+
+
+@contextmanager
+def shop(nodes=3, partitions=1, **stage_settings):
+    with new_shop(nodes, **stage_settings) as site:
         site.create(partitions=partitions)
         yield site
-        assert not error_log.found

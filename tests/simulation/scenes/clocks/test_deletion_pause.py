@@ -11,7 +11,7 @@ from runtime.settings.general import CLOCK_JUMP_MAX
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.clocks import YEAR_S
 from tests.simulation.groups.recovery.operator import Operator
-from tests.simulation.scenes.clocks.site import TABLE, shop
+from tests.simulation.scenes.clocks.site import TABLE, new_shop, shop
 
 PAUSE_S = 25.0
 HOUR_S = 3600
@@ -264,3 +264,13 @@ def test_the_schedule_makes_backups_during_the_pause_and_deletes_them_only_after
         site.wait(PAUSE_S - 1)
         assert available() >= {1, 2, 3}
         site.until(lambda: 1 in available(), "not-deleted")
+
+
+@pytest.mark.usefixtures("_gaps")
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_cluster_that_stops_right_after_its_founding_has_no_gap(nodes):
+    with new_shop(nodes) as site:
+        assert site.world.now < POLL_S
+        boot(site.cluster.processes)
+        site.wait(3 * POLL_S)
+        assert 0 < site.admin.product.clock.deletion_pause_s() <= PAUSE_S
