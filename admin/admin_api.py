@@ -117,6 +117,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         inspect: Callable[..., Inspection] | None = None,
         preferred_zone: str = "",
         deletion_pause_s: Callable[[], float] = float,
+        is_lease_vacant: Callable[[], bool] = bool,
         store_replacement: StoreReplacement | None = None,
         erasures: ErasureService | None = None,
     ) -> None:
@@ -144,6 +145,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
         self._stretch = stretch
         self._domain = domain
         self._deletion_pause_s = deletion_pause_s
+        self._is_lease_vacant = is_lease_vacant
         self._preferred_zone = preferred_zone
         self._audit_search = audit_search
         self._wall_clock = wall_clock
@@ -205,6 +207,7 @@ class AdminApi(BackupMethods, PastMethods, QuotaMethods, admin_pb2_grpc.AdminSer
             region=self._region,
             account_id=self._account_id,
             is_catalog_current=self._catalog.is_current,
+            is_lease_vacant=self._is_lease_vacant(),
             now_ms=self._now_ms(),
             table_name=table_name,
             backfills=backfills,

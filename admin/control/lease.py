@@ -50,6 +50,8 @@ LEASE_S: Final = 5.0
 every election of the catalog's group."""
 RENEWALS_PER_LEASE: Final = 3
 """How many renewals fit into a duration. Three leave time for a second attempt if one is refused."""
+VACANT_AFTER_LEASES: Final = 3
+"""After how many durations without a renewal the lease counts as vacant. A takeover needs less than two."""
 UNFIT_POLL_S: Final = 0.05
 """How often an admin that may not act looks whether it may again. A starting one waits here for the time."""
 
@@ -95,6 +97,8 @@ class Lease:
         self._held_before = False
         self._seen_version = -1
         self._seen_at = -math.inf
+        self._cached_row: SettingRow | None = None
+        self._cached_at = now()
 
     @property
     def is_held(self) -> bool:
@@ -106,11 +110,24 @@ class Lease:
         """Whether this admin acts, or has seen another one renew the lease within its duration."""
         return self.is_held or self._now() - self._seen_at < self._duration_s
 
+    def is_vacant(self) -> bool:
+        """Whether no admin has acted for longer than a takeover needs. An admin that may not act can tell too."""
+        self._watch_renewals()
+        return self._now() - self._cached_at > VACANT_AFTER_LEASES * self._duration_s
+
+    def _watch_renewals(self) -> None:
+        row = self._catalog.view.settings.get(ADMIN_LEASE)
+        # Without the catalog nobody can renew, and a renewal could not be seen.
+        if row != self._cached_row or not self._catalog.is_current:
+            self._cached_row, self._cached_at = row, self._now()
+
     async def run(self) -> None:
         """Compete for the lease, and renew it, until cancelled."""
         while True:
+            self._watch_renewals()
             while not self._may_act():
                 await self.release()
+                self._watch_renewals()
                 await asyncio.sleep(UNFIT_POLL_S)
             began = self._now()
             try:

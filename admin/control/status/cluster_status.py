@@ -65,6 +65,7 @@ def cluster_status(
     account_id: str,
     is_catalog_current: bool,
     now_ms: int,
+    is_lease_vacant: bool = False,
     table_name: str = "",
     backfills: Mapping[tuple[int, int], Backfill] | None = None,
     domain: FailureDomain = FailureDomain.HOST,
@@ -83,6 +84,7 @@ def cluster_status(
         account_id: The account in ARNs.
         is_catalog_current: Whether `view` is up to date.
         now_ms: Unix milliseconds.
+        is_lease_vacant: Whether no admin has acted for a while.
         table_name: Show this table's partitions only; empty for all.
         backfills: How far indexes are that are being filled, by table id and number of the index.
         domain: What never gets two replicas of a partition.
@@ -126,6 +128,7 @@ def cluster_status(
             partitions=replicated,
             triggers=triggers,
             stretch=stretch,
+            is_lease_vacant=is_lease_vacant,
         )
     )
     contents = {each.group: (each.item_count, each.size_bytes) for each in partitions}

@@ -67,6 +67,7 @@ class Facts:
     Attributes:
         reports: By node id: what it says, or why it says nothing. Their replicas are not read.
         stretch: None in a cluster without strong tables.
+        is_lease_vacant: Whether no admin has acted for a while.
     """
 
     view: CatalogView
@@ -76,6 +77,7 @@ class Facts:
     partitions: Sequence[Replicated]
     triggers: Sequence[admin_pb2.Trigger] = ()
     stretch: admin_pb2.StretchState | None = None
+    is_lease_vacant: bool = False
 
 
 def judge(facts: Facts) -> admin_pb2.Health:
@@ -86,6 +88,7 @@ def judge(facts: Facts) -> admin_pb2.Health:
         *of_replicas,
         *_of_disks(facts),
         *_of_routers(facts, processes),
+        *_of_lease(facts),
         *_of_keys(facts.view),
         *_of_strong_tables(facts.stretch),
         *_of_triggers(facts.triggers),
@@ -256,6 +259,17 @@ def _of_routers(facts: Facts, processes: Sequence[admin_pb2.Process]) -> Iterato
             "Start a router. If one runs, read the end of its log.",
             stops=[READS, WRITES],
             tables=(table.name for table in users_tables(facts.view.tables.values())),
+        )
+
+
+def _of_lease(facts: Facts) -> Iterator[Problem]:
+    # What keeps an admin from acting also keeps it from running triggers.
+    if facts.is_lease_vacant:
+        yield _fault(
+            "no admin acts",
+            "Tables cannot be created or changed, triggers stand still, and nothing is repaired or backed up.",
+            "Read the end of an admin's log: its clock or its master key may be wrong.",
+            stops=[TRIGGERS],
         )
 
 

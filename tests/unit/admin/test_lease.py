@@ -2,7 +2,7 @@
 
 import asyncio
 
-from admin.control.lease import Lease
+from admin.control.lease import VACANT_AFTER_LEASES, Lease
 from catalog.rows import ADMIN_LEASE, setting_key
 from runtime.cluster.catalog import CatalogClient
 from tests.support.waiting import until
@@ -13,12 +13,12 @@ DURATION_S = 0.3
 
 
 class Admin:
-    def __init__(self, cluster, name, incarnation="1"):
+    def __init__(self, cluster, name, incarnation="1", **more):
         self.catalog = CatalogClient(cluster)
         self.history = []
         now = asyncio.get_running_loop().time
         self.lease = Lease(
-            self.catalog, name, incarnation, now, self.history.append, duration_s=DURATION_S
+            self.catalog, name, incarnation, now, self.history.append, DURATION_S, **more
         )
         self.task = None
 
@@ -55,6 +55,24 @@ def test_one_of_two_acts_and_the_other_takes_over():
         assert cluster.row(setting_key(ADMIN_LEASE)).values["holder"] == "admin-1"
         assert second.history == [True]
         await second.die()
+
+    run(scenario)
+
+
+def test_an_admin_that_may_not_act_calls_the_lease_vacant_only_when_nobody_renews_it():
+    async def scenario(cluster):
+        first = Admin(cluster, "admin-0", "x")
+        unfit = Admin(cluster, "admin-1", "y", may_act=lambda: False)
+        await first.start()
+        await unfit.start()
+        await asyncio.sleep(2 * VACANT_AFTER_LEASES * DURATION_S)
+        assert not unfit.lease.is_vacant()
+        await first.die()
+        await asyncio.sleep((VACANT_AFTER_LEASES - 1) * DURATION_S)
+        assert not unfit.lease.is_vacant()
+        await asyncio.sleep(2 * DURATION_S)
+        assert unfit.lease.is_vacant()
+        await unfit.die()
 
     run(scenario)
 

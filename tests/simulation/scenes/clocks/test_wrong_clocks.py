@@ -2,6 +2,7 @@
 
 import pytest
 
+from admin.control.lease import LEASE_S, VACANT_AFTER_LEASES
 from runtime.clocks.cluster_clock import GRACE_S, POLL_S
 from tests.simulation.clusters.clocks import YEAR_S
 from tests.simulation.scenes.clocks.site import MONTH_S, TABLE, shop
@@ -87,6 +88,27 @@ def test_an_admin_that_is_a_year_ahead_deletes_no_key_backup_or_past(is_from_sta
         assert site.restore(before_s) == site.written
         assert site.attempt("KMS.DescribeKey", KeyId=key)[0] == 200
         assert len(site.call("ListBackups", BackupType="SYSTEM")["BackupSummaries"]) == 1
+
+
+def test_status_says_when_the_only_admin_runs_but_does_not_act():
+    def causes():
+        health = site.quorate("status").shown["health"]
+        return [each["cause"] for each in health["problems"]], health["serves_triggers"]
+
+    with shop() as site:
+        site.wait(2 * VACANT_AFTER_LEASES * LEASE_S)
+        assert causes() == ([], True)
+        site.admin.wall_error_s = YEAR_S
+        site.until(lambda: site.admin.product.lease.is_held, "still-acts")
+        site.wait(VACANT_AFTER_LEASES * LEASE_S - 1)
+        assert causes() == ([], True)
+        site.wait(LEASE_S)
+        assert causes() == (["no admin acts"], False)
+        assert site.quorate("status").code == 3
+        site.admin.wall_error_s = 0
+        site.until(lambda: not site.admin.product.lease.is_held, "no-admin")
+        site.wait(1.0)
+        assert causes() == ([], True)
 
 
 def test_a_router_that_is_a_year_behind_does_not_shorten_a_keys_waiting_period():
