@@ -41,6 +41,10 @@ async def check_protection(
     if not (request.allows_plain or is_encrypting(target.view)) and (
         any(each.is_encrypted for each in copies) or await _is_encrypted(context, origin, plan)
     ):
+        if not target.view.nodes:  # in a new cluster, only their rows say that it encrypts
+            raise Refused(
+                "no storage node has joined this cluster yet. Run `quorate wait`, and restore again"
+            )
         raise Refused(
             "the old cluster encrypted all that it stored, and this one would store it plain. Run `quorate "
             "encryption on`, or give --allow-plain"

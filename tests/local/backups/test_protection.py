@@ -285,7 +285,7 @@ async def test_a_namesake_in_another_cluster_is_denied_what_the_user_was_and_all
 
 @pytest.mark.parametrize("has_access_copy", [True, False])
 @on_loop
-async def test_encrypted_items_do_not_become_plain(tmp_path, has_access_copy):
+async def test_encrypted_items_do_not_become_plain(tmp_path, monkeypatch, has_access_copy):
     async with encrypting(tmp_path) as old:
         await old.database.create()
         await old.call("UpdateContinuousBackups", TableName="items", **RECOVERY)
@@ -297,6 +297,9 @@ async def test_encrypted_items_do_not_become_plain(tmp_path, has_access_copy):
         one = "--from", old.store_prefix, "--table", "items"
         for source in ("nightly",), ("--from", old.store_prefix, "--latest"), one:
             assert "--allow-plain" in await new.refused("restore", *source)
+        with monkeypatch.context() as patch:
+            patch.setattr(new.admin.catalog.view, "nodes", {})
+            assert "no storage node has joined" in await new.refused("restore", "nightly")
         await new.done("restore", "nightly", "--allow-plain")
         assert table_names(new.admin.catalog.view) == {"items"}
 

@@ -81,6 +81,7 @@ class Operated:
         self.regions.run(1.0)
         self.restart_all()
         self.await_admin()
+        self.regions.wait(lambda: not self.cluster.view.nodes, "no-node")
 
     def await_all_copies(self):
         result = self.quorate("wait", "--timeout", "90", patience_s=200)
