@@ -13,6 +13,7 @@ from storagenode.replicas.leading import index_debt
 from storagenode.workers.global_indexes.feeder import ADVANCE_S
 from tests.conformance.tables import create_request
 from tests.simulation.clusters.copies import call, contents, put
+from tests.simulation.clusters.world import Process
 from tests.simulation.patching import nothing
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.indexes.test_index_progress import INDEX
@@ -77,6 +78,8 @@ class Indexed:
 def shared(tmp_path_factory) -> Iterator[Indexed]:
     with (
         mock.patch.object(batch_pacing, "PAUSE_S", PAUSE_S),
+        # Otherwise one sync in a hundred takes longer than a pause.
+        mock.patch.object(Process, "disk_delay", return_value=0.002),
         calm_cluster(tmp_path_factory.mktemp("pacing"), 0.0001) as (world, cluster),
     ):
         yield Indexed(world, cluster)
