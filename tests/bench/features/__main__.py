@@ -113,7 +113,10 @@ def text_of(line: dict[str, Any]) -> str:
     if BEFORE in others:
         error = "" if line["error"] is None else f"± {line['error']:.2f}"
         text += f" {_number(others.pop(BEFORE)):>9} {line['ratio']:6.2f} {error:6}"
-    peers = (f"{peer} {_number(each)} ({_number(today / each)}×)" for peer, each in others.items())
+    peers = (  # an idle peer can spend no CPU at all
+        f"{peer} {_number(each)}" + (f" ({_number(today / each)}×)" if each else "")
+        for peer, each in others.items()
+    )
     return f"{text}  {', '.join(peers)}".rstrip()
 
 

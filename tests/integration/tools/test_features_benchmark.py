@@ -28,7 +28,13 @@ def test_the_small_suite_has_figures_for_every_row_and_peer(tmp_path):
     assert {name: set(each) for name, each in found.items()} == {
         row.name: {"today", "before", *row.peers} for row in ROWS
     }
-    assert all(figure > 0 for each in lines for figure in each["microseconds"].values())
+    zeros = {
+        (each["row"], name)
+        for each in lines
+        for name, figure in each["microseconds"].items()
+        if figure <= 0
+    }
+    assert zeros <= {("http.idle", "PostgreSQL")}, "only a sleeping peer spends nothing"
 
 
 @pytest.mark.parametrize("shape", SHAPES)
