@@ -232,6 +232,7 @@ def test_examples_run(page: Path, tmp_path: Path):
     script = "\n".join(_runnable(page))
     flags = [f"--dax-ports={free_ports(1)[0]}"] if " dax " in script else []
     flags += ["--function-code=on"] if "aws lambda" in script else []
+    flags += ["--audit-items=orders"] if "quorate audit --table" in script else []
     with running_cluster(tmp_path / ".quorate", "--storage-nodes=1", *flags) as cluster:
         _prepare(cluster, tmp_path, script)
         environment = {

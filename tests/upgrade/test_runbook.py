@@ -71,8 +71,20 @@ class OnCall:
         return [each["text"] for each in health["findings"]]
 
 
+def refuses_puts(client, table):
+    try:
+        client.put_item(TableName=table, Item=ITEM)
+    except ClientError as error:
+        return CLIENT_MESSAGE in str(error)
+    client.delete_item(TableName=table, Key=ITEM)
+    return False
+
+
 def assert_every_write_names_the_full_disks(cluster, dax_url):
     client = cluster.client(retries={"total_max_attempts": 1})
+    # `status` measures at once. A node with much space does so every few seconds, and these disks have shrunk.
+    for table in ("orders", "stock"):
+        wait_until(lambda each=table: refuses_puts(client, each), STEP_S, f"{table} is full")
     puts = [{"Put": {"TableName": name, "Item": ITEM}} for name in ("orders", "stock")]
     inserts = [
         {"Statement": f"INSERT INTO {name} VALUE {{'pk': 'b'}}"} for name in ("orders", "stock")
