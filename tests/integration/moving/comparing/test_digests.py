@@ -64,7 +64,7 @@ def test_the_file_has_no_name_and_no_key_in_the_clear(monkeypatch, tmp_path):
         assert not os.listdir(tmp_path)
         file.seek(100)
         file.write(bytes([data[100] ^ 1]))
-        with pytest.raises(CommandFailed, match="it is damaged"):
+        with pytest.raises(CommandFailed, match="a temporary file is damaged"):
             list(paired.pairs())
     assert file.closed
 
