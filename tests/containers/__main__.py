@@ -137,12 +137,15 @@ def rotate_master_key(project: "Project") -> None:
     project.secrets("run", "quorate", "auth", "new-master-key", "master.key")
     project.secrets("save")
     project.quorate("auth", "rotate-master-key")
-    (old,) = wait_until(
-        lambda: re.findall(r"master key (\w+) can be removed", project.quorate("encryption")),
-        UP_S,
-        "the old master key can be removed",
-        2.0,
-    )
+
+    def removable() -> list[str]:
+        return re.findall(r"master key (\w+) can be removed", project.quorate("encryption"))
+
+    try:
+        (old,) = wait_until(removable, UP_S, "the old master key can be removed", 2.0)
+    except AssertionError as error:
+        error.add_note(project.quorate("encryption"))
+        raise
     project.secrets("run", "quorate", "auth", "remove-master-key", "master.key", old)
 
 
