@@ -8,8 +8,8 @@ all of it held.
 """
 
 import argparse
+import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -134,15 +134,28 @@ def upgrade(project: "Project", image: str) -> str:
 
 def rotate_master_key(project: "Project") -> None:
     """By the documented steps."""
+
+    def accounts() -> list[dict]:
+        return json.loads(project.quorate("encryption", "--json"))["keys"]
+
+    (old,) = (each["id"] for each in accounts() if each["is_master_key"])
     project.secrets("run", "quorate", "auth", "new-master-key", "master.key")
     project.secrets("save")
     project.quorate("auth", "rotate-master-key")
+    project.quorate("backup", "after-rotation")
+    deleted = set()
 
-    def removable() -> list[str]:
-        return re.findall(r"master key (\w+) can be removed", project.quorate("encryption"))
+    def is_removable() -> bool:
+        (account,) = (each for each in accounts() if each["id"] == old)
+        # The first scheduled backup may be older than the rotation.
+        for needs in (each for each in account["needs"] if each["kind"] == "cluster backup"):
+            for name in set(needs["names"]) - deleted:
+                project.quorate("backups", "--delete", name)
+                deleted.add(name)
+        return account["can_be_removed"]
 
     try:
-        (old,) = wait_until(removable, UP_S, "the old master key can be removed", 2.0)
+        wait_until(is_removable, UP_S, "the old master key can be removed", 2.0)
     except AssertionError as error:
         error.add_note(project.quorate("encryption"))
         raise
