@@ -30,6 +30,7 @@ from datamodel.expressions.syntax_tree import (
 )
 from datamodel.items.attribute_values import AttributeValue, type_of
 from datamodel.items.key_encoding import KeySchema, check_partition_value, check_sort_value
+from datamodel.partiql.statements import Select
 
 READS_MAX: Final = 50
 """Maximum reads of a SELECT by key: values of the partition key times conditions on the sort key."""
@@ -147,6 +148,17 @@ def _role(test: ConditionTree, schema: KeySchema) -> _Role:
     is_range = operator != "IN" and _key_of_range(operator, (first,), schema) is not None
     has_path = any(isinstance(each, Path) for each in others)
     return _Role.KEY_FILTER if is_range and has_path else _Role.SCAN
+
+
+def check_key_names(statement: Select, schema: KeySchema) -> None:
+    """Raise `ValidationError` for the faults of a SELECT that are told before those of its key values."""
+    if statement.where is not None and statement.nested_attributes:
+        check_paths(statement.where, schema)
+    for name, _ in statement.order_by:
+        if name not in schema.names:
+            raise ValidationError(
+                f"Attribute {name} in ORDER BY clause must be part of the primary key"
+            )
 
 
 def check_paths(tree: ConditionTree, schema: KeySchema) -> None:

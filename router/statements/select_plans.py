@@ -21,7 +21,11 @@ from datamodel.partiql import (
     plan_keys,
     whole_key,
 )
-from datamodel.partiql.key_conditions import check_as_queries, check_paths, has_common_partitions
+from datamodel.partiql.key_conditions import (
+    check_as_queries,
+    check_key_names,
+    has_common_partitions,
+)
 from datamodel.partiql.key_plan import OVERLAP
 from datamodel.partiql.statements import Column
 from router.paging.converted_order import BEGIN_AGAIN, unmarked
@@ -102,13 +106,7 @@ def bind_select(
     if target is None:
         refuse_vector_index(entry, statement.index, "Scan")
         raise ValidationError("The table does not have the specified index")
-    if statement.where is not None and statement.nested_attributes:
-        check_paths(statement.where, target.schema)
-    for name, _ in statement.order_by:
-        if name not in target.schema.names:
-            raise ValidationError(
-                f"Attribute {name} in ORDER BY clause must be part of the primary key"
-            )
+    check_key_names(statement, target.schema)
     keys = plan_keys(statement.where, target.schema, target.part, target.number)
     if statement.order_by:
         _check_order(statement, keys, target.schema)

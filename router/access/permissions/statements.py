@@ -23,6 +23,7 @@ from datamodel.partiql import (
     split_key,
     whole_key,
 )
+from datamodel.partiql.key_conditions import check_key_names
 from router.access.permissions.item_keys import ItemKeys, implied_select
 from router.access.permissions.items import check_write
 from router.access.permissions.resources import check_table
@@ -104,7 +105,11 @@ class _SelectKeys(_StatementKeys):
         if self.plan is None and len(partition_key) == 1 and len(sort_key) <= 1:
             sort_name, sort_type = sort_key[0] if sort_key else (None, None)
             schema = KeySchema(*partition_key[0], sort_name, sort_type)
-            self.plan = plan_keys(self.part.where, schema)
+            try:
+                self.plan = plan_keys(self.part.where, schema)
+            except ValidationError:
+                check_key_names(self.part, schema)  # execution would tell these first
+                raise
         return self.plan
 
     def values_of(self, attribute: str) -> Iterable[Any]:
