@@ -84,10 +84,9 @@ def test_a_router_under_another_ca_is_refused_until_its_files_are_renewed(secure
             renewed = quorate("certs", "renew", str(folder / CERTIFICATES), "--days=100")
             assert renewed.returncode == 0
             shutil.copytree(folder / CERTIFICATES / "router", given, dirs_exist_ok=True)
-            for each in (router, stranger):
-                assert (
-                    99 < metric(each, 'quorate_tls_certificate_days_left{certificate="own",') < 101
-                )
+            own = 'quorate_tls_certificate_days_left{certificate="own",'
+            for each in (router, stranger):  # a process does not wait long for its files
+                wait_until(lambda each=each: 99 < metric(each, own) < 101, 60, "the new files")
             wait_until(
                 lambda: log_path.read_text().count("catalog loaded") == 2, 60, "it is admitted"
             )
