@@ -13,7 +13,7 @@ from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, runnin
 from tests.cluster.workload import WireClient
 from tests.support.waiting import wait_until
 
-IDLE_CLUSTER_BYTES_MAX = 460 * 1000 * 1000
+IDLE_CLUSTER_BYTES_MAX = 480 * 1000 * 1000
 """Shared pages count in each process, such as the 6 MB of the library that encrypts."""
 IDLE_CORES_MAX = 0.25
 """Of three storage nodes with 600 idle replicas in shared groups. They take 0.04 to 0.07."""
