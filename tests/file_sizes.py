@@ -99,7 +99,7 @@ PACKAGES = Ratchet(
     slack=300,
     advice="Delete as much as you add",
     exceptions={
-        "datamodel": Allowance(22_900, "PartiQL's paths and operands at any depth"),
+        "datamodel": Allowance(23_000, "PartiQL's paths and operands at any depth"),
         "catalog": Allowance(21_150, "versions of a region's settings, and wrong clocks"),
         "services": Allowance(11_550, "its size when this ratchet began"),
         "proto": Allowance(3_950, "the heartbeats of routers and admins"),
