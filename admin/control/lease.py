@@ -97,8 +97,9 @@ class Lease:
         self._held_before = False
         self._seen_version = -1
         self._seen_at = -math.inf
-        self._cached_row: SettingRow | None = None
-        self._cached_at = now()
+        # Apart from `_seen_at`, on which a takeover rests: these come from a copy of the catalog that may lag.
+        self._renewal: SettingRow | None = None
+        self._renewal_seen_at = now()
 
     @property
     def is_held(self) -> bool:
@@ -113,13 +114,13 @@ class Lease:
     def is_vacant(self) -> bool:
         """Whether no admin has acted for longer than a takeover needs. An admin that may not act can tell too."""
         self._watch_renewals()
-        return self._now() - self._cached_at > VACANT_AFTER_LEASES * self._duration_s
+        return self._now() - self._renewal_seen_at > VACANT_AFTER_LEASES * self._duration_s
 
     def _watch_renewals(self) -> None:
         row = self._catalog.view.settings.get(ADMIN_LEASE)
         # Without the catalog nobody can renew, and a renewal could not be seen.
-        if row != self._cached_row or not self._catalog.is_current:
-            self._cached_row, self._cached_at = row, self._now()
+        if row != self._renewal or not self._catalog.is_current:
+            self._renewal, self._renewal_seen_at = row, self._now()
 
     async def run(self) -> None:
         """Compete for the lease, and renew it, until cancelled."""
