@@ -282,6 +282,8 @@ class Batch:
                 yield None
         self.mutations += [(key, FENCE_VALUE) for key in self._fences]
         yield from self._write_pages()
+        # Drafts read pages through this batch. That cycle would keep all its records until a full collection.
+        self._drafts.clear()
         if self.layout != self._state.layout:
             self.mutations.append(self.layout.record())
 
