@@ -11,7 +11,7 @@ from typing import Final
 
 from storagenode.data_directory import DataDirectory
 from storagenode.engines.engine import EngineDamage
-from storagenode.engines.leveldb_probe import failed_assertion
+from storagenode.engines.leveldb.probe import failed_assertion
 
 log = logging.getLogger(__name__)
 

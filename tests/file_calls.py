@@ -60,7 +60,7 @@ EXCEPTIONS = {
     "runtime/process/privacy.py": ({WRITE}, "a .gitignore may be the user's own"),
     "runtime/system.py": ({WRITE}, "a setting in /proc"),
     "storagenode/crashes.py": ({WRITE}, "written by a signal handler"),
-    "storagenode/engines/leveldb_removal.py": (
+    "storagenode/engines/leveldb/removal.py": (
         {RENAME, MKDIR},
         "second names of files that are to go",
     ),
@@ -71,8 +71,8 @@ EXCEPTIONS = {
     "deploy/image/deployment_secrets/authority.py": ({WRITE, MKDIR, GLOB}, _SCRATCH),
     "deploy/image/deployment_secrets/command.py": ({WRITE}, _SCRATCH),
     "deploy/image/quorate_rollout.py": ({WRITE}, _SCRATCH),
-    "storagenode/engines/leveldb_probe.py": ({WRITE, MKDIR}, _SCRATCH),
-    "storagenode/engines/leveldb_unmapped.py": ({WRITE, RENAME, MKDIR, GLOB}, _SCRATCH),
+    "storagenode/engines/leveldb/probe.py": ({WRITE, MKDIR}, _SCRATCH),
+    "storagenode/engines/leveldb/unmapped.py": ({WRITE, RENAME, MKDIR, GLOB}, _SCRATCH),
     "datamodel/api/generate.py": ({WRITE}, _GENERATOR),
     "services/cloudwatch/api/generate.py": ({WRITE}, _GENERATOR),
     "proto/generate.py": ({WRITE}, _GENERATOR),

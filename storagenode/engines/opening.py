@@ -7,7 +7,7 @@ from storagenode.engines.blobs.directory import FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.engine import NodeCipher
 from storagenode.engines.hidden.conversion import ConvertingStore
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 
 BLOBS: Final = "blobs"
 """The directory of the blob files, inside LevelDB's, which takes no notice of it."""

@@ -4,7 +4,7 @@ LevelDB's iterator passes every deleted key and every old value that no compacti
 serves as a queue makes them much faster than they can be compacted. But a seek of a live key passes none of them.
 
 So a cursor that took a slow step enters the range that it has read, with its live keys, and later cursors seek
-those (`leveldb_seeking`). Every write updates the ranges that it touches, so a range lists exactly the keys that
+those (`leveldb.seeking`). Every write updates the ranges that it touches, so a range lists exactly the keys that
 exist in it. The cache holds no values and lives in memory only. Any range may be shortened or dropped at any time.
 
 A cursor has this help for its first steps. Dead records may also lie further on, as behind the stuck messages of a

@@ -23,7 +23,7 @@ from runtime.jobs.scheduler import UNPACED
 
 BUDGET_BYTES: Final = 8 << 20
 """Bytes that may be written after a moment with no flush in progress. It is half of the memory table
-(`leveldb_engine.WRITE_BUFFER_BYTES`), so that the engine begins at most one new memory table.
+(`leveldb.engine.WRITE_BUFFER_BYTES`), so that the engine begins at most one new memory table.
 """
 RECORD_BYTES: Final = 100
 """Upper estimate of a record's memory beside its value: key, links and padding."""

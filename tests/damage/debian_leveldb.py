@@ -7,7 +7,7 @@ import sysconfig
 from pathlib import Path
 
 from storagenode.engines.engine import DATA
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.damage import harm
 from tests.support.tools import INSTALLED
 

@@ -25,7 +25,7 @@ from storagenode.engines.engine import (
     Mutation,
     group_key,
 )
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.replicas.log_entries import AppliedState, decode_applied, encode_applied
 from tests.damage.harm import Harm
 from tests.support.blob_engine import EagerBlobEngine

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from storagenode.engines import leveldb_log
 from storagenode.engines.engine import DATA, EngineDamage
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.table_checksums import TableChecksums
 from tests.damage import harm
 from tests.damage.engine_store import Store, key_of
@@ -80,7 +80,7 @@ def test_every_flip_of_a_length_in_the_manifest_is_found(store: Store, tmp_path:
     """Such a record seems to reach past the end, and LevelDB would go back to the version before it."""
     (name,) = (name for name in other_files(store) if name.startswith("MANIFEST"))
     data = (store.directory / name).read_bytes()
-    starts = [0, *(end for end, _, _ in leveldb_log._records(data))][:-1]
+    starts = [0, *(end for end, _, _ in log_files._records(data))][:-1]
     assert len(starts) > 3
     for start in starts:
         for offset, bit in ((start + 4, 0), (start + 4, 7), (start + 5, 1), (start + 5, 6)):
@@ -264,7 +264,7 @@ def test_a_whole_range_at_the_ends_of_the_store_is_read_without_complaint(tmp_pa
 def test_the_checksum_is_leveldbs():
     # From the test vectors of CRC-32C (RFC 3720, B.4): 32 bytes of zeros.
     crc = 0x8A9136AA
-    assert leveldb_log.masked_crc32c(bytes(32)) == ((crc >> 15 | crc << 17) + 0xA282EAD8) & (
+    assert log_files.masked_crc32c(bytes(32)) == ((crc >> 15 | crc << 17) + 0xA282EAD8) & (
         2**32 - 1
     )
 
@@ -276,7 +276,7 @@ def test_a_torn_tail_of_leveldbs_own_log_costs_nothing_before_it(tmp_path: Path)
     engine.close()
     (path,) = (tmp_path / "engine").glob("*.log")
     data = path.read_bytes()
-    assert leveldb_log.whole_bytes(data) == len(data) > 2 * leveldb_log.BLOCK_BYTES
+    assert log_files.whole_bytes(data) == len(data) > 2 * log_files.BLOCK_BYTES
     # A crash of the machine: the file has its length, some pages never came to the disk.
     path.write_bytes(data[:-9000] + bytes(4096) + data[-4904:])
     engine = LevelEngine(tmp_path / "engine")
@@ -290,7 +290,7 @@ def test_a_torn_tail_of_leveldbs_own_log_costs_nothing_before_it(tmp_path: Path)
 def test_a_torn_record_of_the_manifest_costs_nothing(store: Store, tmp_path: Path):
     """A crash of the machine while LevelDB wrote it: the file has its length, not its content."""
     (name,) = (name for name in other_files(store) if name.startswith("MANIFEST"))
-    torn = leveldb_log.HEADER.pack(12345, 60, 1) + bytes(60)
+    torn = log_files.HEADER.pack(12345, 60, 1) + bytes(60)
     for extra in (torn, torn + bytes(4096), bytes(60)):
         assert store.judge(harm.append(extra, "a torn record"), name, tmp_path / "copy") == "right"
 
@@ -299,7 +299,7 @@ def test_a_lost_record_of_the_manifest_may_reach_into_the_next_block(store: Stor
     """A failed sync leaves zeros. They are damage only if a record follows them."""
     (name,) = (name for name in other_files(store) if name.startswith("MANIFEST"))
     data = (store.directory / name).read_bytes()
-    lost = bytes(leveldb_log.BLOCK_BYTES - len(data))
+    lost = bytes(log_files.BLOCK_BYTES - len(data))
     end = harm.append(lost + bytes(60), "a lost last record")
     assert store.judge(end, name, tmp_path / "copy") == "right"
     hole = harm.append(lost + data, "a hole")
@@ -307,11 +307,11 @@ def test_a_lost_record_of_the_manifest_may_reach_into_the_next_block(store: Stor
 
 
 def test_logs_behind_a_damaged_one_count_no_more_and_older_ones_are_left_alone(tmp_path: Path):
-    record = leveldb_log.HEADER.pack(leveldb_log.masked_crc32c(b"\1abc"), 3, 1) + b"abc"
+    record = log_files.HEADER.pack(log_files.masked_crc32c(b"\1abc"), 3, 1) + b"abc"
     for number, data in ((3, b"rotten"), (5, record * 3 + b"rotten"), (7, record)):
         (tmp_path / f"{number:06d}.log").write_bytes(data)
-    assert leveldb_log.cut_damage(tmp_path, 4) == ["000005.log", "000007.log"]
+    assert log_files.cut_damage(tmp_path, 4) == ["000005.log", "000007.log"]
     assert (tmp_path / "000003.log").read_bytes() == b"rotten"
     assert (tmp_path / "000005.log").read_bytes() == record * 3
     assert not (tmp_path / "000007.log").exists()
-    assert leveldb_log.cut_damage(tmp_path, 4) == []
+    assert log_files.cut_damage(tmp_path, 4) == []

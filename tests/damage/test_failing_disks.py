@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.chaos.disks import full_disk, small_disk, why_not_mount
 from tests.damage.faulty_disk import Fault, FaultyDisk, build
 
@@ -37,7 +37,7 @@ CHECKPOINT = """
 import errno, os, resource, sys
 from pathlib import Path
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.damage.faulty_disk import Fault, arm
 
 engine = LevelEngine(Path(sys.argv[1]))
@@ -188,7 +188,7 @@ BAD_SECTOR = """
 import errno, os, sys
 from pathlib import Path
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.damage.faulty_disk import Fault, arm
 
 engine = LevelEngine(Path(sys.argv[1]))
@@ -226,7 +226,7 @@ ONE_BAD_READ = """
 import errno, os, sys
 from pathlib import Path
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.damage.faulty_disk import Fault, arm
 
 engine = LevelEngine(Path(sys.argv[1]))

@@ -11,9 +11,10 @@ import pytest
 
 from storagenode import crashes
 from storagenode.data_directory import DataDirectory
-from storagenode.engines import leveldb_log, leveldb_probe
 from storagenode.engines.engine import EngineDamage
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb import probe as leveldb_probe
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.cluster.fault_table import create_table, get, put
 from tests.cluster.harness import ROOT, data_directory, is_alive, is_whole, node_id, running_cluster
 from tests.cluster.workload import WireClient
@@ -49,7 +50,7 @@ def test_only_an_assertion_of_leveldb_on_the_files_is_damage(status, output, err
     assert found == (errors if is_damage else None)
 
 
-@pytest.mark.parametrize("value_bytes", [10, 3 * leveldb_log.BLOCK_BYTES])
+@pytest.mark.parametrize("value_bytes", [10, 3 * log_files.BLOCK_BYTES])
 def test_a_log_is_cut_where_it_repeats_itself_and_nowhere_else(tmp_path, value_bytes):
     engine = LevelEngine(tmp_path)
     engine.write([(b"da", b"1"), (b"db", b"2")])
@@ -59,9 +60,9 @@ def test_a_log_is_cut_where_it_repeats_itself_and_nowhere_else(tmp_path, value_b
     engine.write([(b"dc", b"3" * value_bytes)])
     engine.close()
     sound = log.read_bytes()
-    assert leveldb_log.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == []
+    assert log_files.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == []
     log.write_bytes(sound + first)
-    assert leveldb_log.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == [log.name]
+    assert log_files.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == [log.name]
     assert log.read_bytes() == sound
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from storagenode.engines import leveldb_unmapped
 from storagenode.engines.engine import DATA, EngineDamage, EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import unmapped
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.damage import harm
 from tests.damage.engine_store import Store
 from tests.damage.tables import regions
@@ -25,7 +25,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_engine, leveldb_unmapped
+from storagenode.engines.leveldb import engine as leveldb_engine
+from storagenode.engines.leveldb import unmapped
 
 scratch, directory = Path(sys.argv[1]) / "scratch", Path(sys.argv[1]) / "database"
 if sys.argv[2] == "copies":  # as on a file system on which a file has one name
@@ -33,17 +34,17 @@ if sys.argv[2] == "copies":  # as on a file system on which a file has one name
     def fail(*names):
         raise OSError(95, "Operation not supported")
 
-    leveldb_unmapped.os.link = fail
+    unmapped.os.link = fail
 if sys.argv[2] != "map":
     for _ in range(2):
-        leveldb_unmapped.prevent_mapping(scratch)
-    assert leveldb_unmapped.mapped_tables(scratch) == leveldb_unmapped.MAPPED_MAX
+        unmapped.prevent_mapping(scratch)
+    assert unmapped.mapped_tables(scratch) == unmapped.MAPPED_MAX
 database = plyvel().DB(str(directory), create_if_missing=True)
 for n in range(5):
     database.put(b"%d" % n, b"")
     database.compact_range(start=b"0", stop=b"9")
     assert database.get(b"%d" % n) == b""
-print(leveldb_unmapped.mapped_tables(directory), *scratch.parent.iterdir())
+print(unmapped.mapped_tables(directory), *scratch.parent.iterdir())
 """
 
 
@@ -60,25 +61,21 @@ def test_no_table_of_a_database_opened_later_is_mapped(tmp_path: Path, how: str)
 def test_what_a_crash_left_of_the_scratch_directory_does_not_matter(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(leveldb_unmapped, "_tables", [])
+    monkeypatch.setattr(unmapped, "_tables", [])
     scratch = tmp_path / "scratch"
     scratch.mkdir()
-    leveldb_unmapped._write(scratch, 20)
+    unmapped._write(scratch, 20)
     (scratch / "001500.ldb").write_bytes(b"rest")
-    leveldb_unmapped.prevent_mapping(scratch)
-    (database,) = leveldb_unmapped._tables
+    unmapped.prevent_mapping(scratch)
+    (database,) = unmapped._tables
     assert not scratch.exists()
-    assert (
-        database.get_property(b"leveldb.num-files-at-level6") == b"%d" % leveldb_unmapped.MAPPED_MAX
-    )
+    assert database.get_property(b"leveldb.num-files-at-level6") == b"%d" % unmapped.MAPPED_MAX
     database.close()
 
 
 def test_a_leveldb_that_maps_more_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(leveldb_unmapped, "_tables", [])
-    monkeypatch.setattr(
-        leveldb_unmapped, "mapped_tables", lambda directory: leveldb_unmapped.MAPPED_MAX + 1
-    )
+    monkeypatch.setattr(unmapped, "_tables", [])
+    monkeypatch.setattr(unmapped, "mapped_tables", lambda directory: unmapped.MAPPED_MAX + 1)
     with pytest.raises(EngineFailure, match="maps more than 1000 tables") as caught:
         LevelEngine(tmp_path / "engine")
     assert not isinstance(caught.value, EngineDamage), "nothing is to be set aside"

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 import boto3
 import pytest
 
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster
 from tests.local.process import running_local
 from tests.support.power_cuts import in_children, restored
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.needs("cc")
 
 ENGINE = """
 import pathlib, sys
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 for value in (b"1", b"2"):
     engine = LevelEngine(pathlib.Path(sys.argv[1]))
     engine.write([(b"key", value)], sync=True)
@@ -33,7 +33,7 @@ def test_a_store_opens_after_a_cut_at_any_sync_of_its_first_starts(tmp_path):
         with closing(LevelEngine(restored(state, tmp_path) / "engine")) as engine:
             return engine.get(b"key")
 
-    # The thousand names of `leveldb_unmapped`'s table are of no interest, and slow to restore.
+    # The thousand names of `leveldb.unmapped`'s table are of no interest, and slow to restore.
     states = [{k: v for k, v in each.items() if "/unmapped" not in k} for each in disk.cuts]
     distinct = [each for at, each in enumerate(states) if each not in states[:at]]
     assert set(map(value_after, distinct)) == {None, b"1", b"2"}

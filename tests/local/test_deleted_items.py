@@ -6,8 +6,10 @@ from collections import Counter
 import pytest
 
 from datamodel.items.key_encoding import table_id_of
-from storagenode.engines import leveldb_cursors, leveldb_seeking, stop_keys
+from storagenode.engines import stop_keys
 from storagenode.engines.engine import DATA
+from storagenode.engines.leveldb import cursors as leveldb_cursors
+from storagenode.engines.leveldb import seeking
 from storagenode.workers.expiry import expirer
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, THERE, on_loop, started
@@ -83,7 +85,7 @@ async def test_a_query_over_a_queue_lets_the_loop_turn(tmp_path, monkeypatch, is
 
 @on_loop
 async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_path, monkeypatch):
-    monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", 0)
+    monkeypatch.setattr(seeking, "SLOW_STEP_S", 0)
     met = []
     monkeypatch.setattr(stop_keys.StopKeys, "note", lambda _, key: met.append(key))
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from storagenode.engines.blobs.directory import FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.engine import Mutation, Range
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.opening import BLOBS
 
 

@@ -9,7 +9,7 @@ import pytest
 from storagenode.engines.hidden import batches, cursors, drafts, heads, labels
 from storagenode.engines.hidden.conversion import conversion_step, is_converted
 from storagenode.engines.hidden.store import HiddenStore
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.stepped_writes import SteppedWrite
 
 NODE_KEYS = [bytes([number]) * 32 for number in range(4)]

@@ -26,7 +26,7 @@ from storagenode.engines.hidden.heads import ZONE_SIZE, head_size_of
 from storagenode.engines.hidden.layout import Layout
 from storagenode.engines.hidden.store import HiddenStore
 from storagenode.engines.hidden.views import State
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import behind
 
 STEP_RECORDS: Final = 500

@@ -9,7 +9,7 @@ from storagenode.engines.hidden.cursors import BucketCursor
 from storagenode.engines.hidden.directories import Generation, Read
 from storagenode.engines.hidden.heads import Heads
 from storagenode.engines.hidden.layout import Layout, Part
-from storagenode.engines.leveldb_engine import LevelEngine, LevelSnapshot
+from storagenode.engines.leveldb.engine import LevelEngine, LevelSnapshot
 from storagenode.engines.plain import PlainView
 
 

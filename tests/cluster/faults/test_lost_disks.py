@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_log
 from storagenode.engines.hidden.formats import PAGES, ROOT
 from storagenode.engines.hidden.heads import DIGEST_HEAD_SIZE
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import behind
 from tests.chaos.disks import set_asides
 from tests.cluster.fault_table import (
@@ -117,7 +117,7 @@ def damage_manifest(directory: Path) -> None:
     """The length of its last record: LevelDB alone would go back to an older version without a word."""
     (manifest,) = (directory / "engine").glob("MANIFEST-*")
     data = manifest.read_bytes()
-    ends = [0, *(end for end, _, _ in leveldb_log._records(data))]
+    ends = [0, *(end for end, _, _ in log_files._records(data))]
     flip_bytes(manifest, ends[-2] + 5, 1)
 
 

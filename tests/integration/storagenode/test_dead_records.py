@@ -11,8 +11,8 @@ from statistics import mean
 
 import pytest
 
-from storagenode.engines import leveldb_seeking
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import seeking
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import behind
 
 CHANGES = 100_000
@@ -126,7 +126,7 @@ def test_a_poll_costs_at_most_three_times_what_it_did(tmp_path, load):
 
 @pytest.mark.parametrize("load", ["empty queue", "one item"])
 def test_without_the_cache_a_twentieth_of_the_load_costs_more(tmp_path, monkeypatch, load):
-    monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", float("inf"))
+    monkeypatch.setattr(seeking, "SLOW_STEP_S", float("inf"))
     assert records_passed(tmp_path, load, CHANGES // 20)["last"] > 2 * QUERY_RECORDS
 
 
@@ -191,6 +191,6 @@ def test_a_long_reverse_poll_does_not_step_onto_an_often_written_key_below_it(tm
 
 
 def test_without_anchors_a_twentieth_of_those_deletions_cost_more(tmp_path, monkeypatch):
-    monkeypatch.setattr(leveldb_seeking.SeekingCursor, "_begin_again", lambda *_: None)
+    monkeypatch.setattr(seeking.SeekingCursor, "_begin_again", lambda *_: None)
     is_stuck = STUCK_MESSAGES["in front"]
     assert passed_behind_stuck_messages(tmp_path, is_stuck, DELETIONS // 20)[0] > 10 * QUERY_RECORDS

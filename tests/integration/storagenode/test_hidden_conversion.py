@@ -9,7 +9,6 @@ import pytest
 
 from datamodel.items.key_encoding import KeySchema, encode_key, table_range
 from storagenode.encryption.cipher import DiskCipher
-from storagenode.engines import leveldb_engine
 from storagenode.engines.blobs import engine as blobs
 from storagenode.engines.engine import (
     DATA,
@@ -21,6 +20,7 @@ from storagenode.engines.engine import (
     token_key,
 )
 from storagenode.engines.hidden import conversion
+from storagenode.engines.leveldb import engine as leveldb_engine
 from storagenode.engines.opening import open_engine
 from tests.support.hidden_keys import PAGES, RECORDS, blob_indexes
 from tests.support.hidden_store import NODE_KEYS, shrink

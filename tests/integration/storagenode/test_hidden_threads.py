@@ -16,7 +16,7 @@ from storagenode.engines.blobs.directory import FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.hidden import conversion
 from storagenode.engines.hidden.store import HiddenStore
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.support.hidden_store import NODE_KEYS, shrink
 
 PREFIX = b"d" + partition_prefix(7, bytes(32), b"owner")

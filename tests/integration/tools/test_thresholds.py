@@ -46,8 +46,8 @@ NOT_LISTED = {
     "They decide when, or how fast, work in the background is done.": (
         "router.services.dax.REMOVED_TOGETHER",
         "storagenode.engines.blobs.mover.FREE_BYTES_MIN",
-        "storagenode.engines.leveldb_engine.COMPACT_BYTES_MIN",
-        "storagenode.engines.leveldb_garbage.GARBAGE_BYTES_MIN",
+        "storagenode.engines.leveldb.engine.COMPACT_BYTES_MIN",
+        "storagenode.engines.leveldb.garbage.GARBAGE_BYTES_MIN",
         "storagenode.engines.snapshot_bounds.PINNED_BYTES_MIN",
         "storagenode.engines.table_checksums.PIECE_BYTES",
         "storagenode.engines.write_budget.FILES_EASY",

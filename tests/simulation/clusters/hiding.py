@@ -10,7 +10,7 @@ from tests.support.memory_engine import MemoryEngine, MemoryView
 
 
 class RawCursor:
-    """`leveldb_cursors.RawCursor` on one state of a simulated engine, which has no stop keys."""
+    """`leveldb.cursors.RawCursor` on one state of a simulated engine, which has no stop keys."""
 
     def __init__(self, view: MemoryView, is_reverse: bool) -> None:
         self._view, self.is_reverse, self._at = view, is_reverse, 0

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from runtime import system
-from storagenode.engines import leveldb_log
 from storagenode.engines.blobs.directory import SUFFIX, FileDirectory
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.engine import EngineFailure
 from storagenode.engines.hidden.directories import PageCache
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.opening import BLOBS
 from tests.simulation.campaigns.effects import REACHED, took_effect
 from tests.simulation.engine.model import History
@@ -110,16 +110,16 @@ def _begin_another_log(path: Path, history: History, rng: random.Random) -> None
     if len(logs := list(path.glob("*.log"))) != 1:
         return
     data, synced = logs[0].read_bytes(), history.synced.get(logs[0].name, 0)
-    ends = [end for end, _, _ in leveldb_log._batches(data)]
+    ends = [end for end, _, _ in log_files._batches(data)]
     if not (cuts := [end for end in ends[:-1] if end >= synced]):
         return
     cut, batch, new = rng.choice(cuts[-30:]), b"", bytearray()
-    for end, kind, fragment in leveldb_log._records(data, is_verified=False):
-        batch = fragment if kind in (leveldb_log.FULL, leveldb_log._FIRST) else batch + fragment
+    for end, kind, fragment in log_files._records(data, is_verified=False):
+        batch = fragment if kind in (log_files.FULL, log_files._FIRST) else batch + fragment
         if end > cut and end in ends:
-            if len(new) + len(batch) > leveldb_log.BLOCK_BYTES - leveldb_log.HEADER.size:
+            if len(new) + len(batch) > log_files.BLOCK_BYTES - log_files.HEADER.size:
                 break  # the power cut takes the rest
-            new += leveldb_log._record(leveldb_log.FULL, batch)
+            new += log_files._record(log_files.FULL, batch)
     numbers = [int(each.stem) for each in path.iterdir() if each.stem.isdecimal()]
     # The older log may lose whole batches, or all. Only the sequence numbers show that.
     kept = rng.choice((cut, synced, rng.choice([end for end in cuts if end <= cut])))

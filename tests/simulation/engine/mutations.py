@@ -1,7 +1,6 @@
 """Planted bugs that the simulation of the engine must find."""
 
 from storagenode.encryption.engine import EncryptingEngine
-from storagenode.engines import leveldb_log
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.directory import FileDirectory
@@ -13,8 +12,9 @@ from storagenode.engines.hidden.conversion import ConvertingStore
 from storagenode.engines.hidden.cursors import BucketCursor
 from storagenode.engines.hidden.directories import Generation
 from storagenode.engines.hidden.store import HiddenStore
-from storagenode.engines.leveldb_cursors import LevelReverseCursor
-from storagenode.engines.leveldb_engine import LevelEngine, LevelSnapshot
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.cursors import LevelReverseCursor
+from storagenode.engines.leveldb.engine import LevelEngine, LevelSnapshot
 from storagenode.engines.range_cache import CachedRange, RangeCache
 from storagenode.engines.read_ahead import ReadAhead
 from storagenode.engines.snapshot_bounds import SnapshotBounds
@@ -147,14 +147,14 @@ REWRITES = {
     "a blob file is not synced": ("EngineDamage", FileDirectory, "append", "system.sync_data", ""),
     "a log counts behind a gap": (
         "no-prefix",
-        leveldb_log,
+        log_files,
         "cut_to_prefix",
         "expected not in (None, sequence)",
         "sequence < (expected or 0)",
     ),
     "a log counts behind an emptied one": (
         "no-prefix",
-        leveldb_log,
+        log_files,
         "cut_to_prefix",
         "is None and ends_no_empty_log",
         "is None and False",

@@ -10,7 +10,7 @@ from storagenode.data_directory import DamagedDirectory, DataDirectory, Identity
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import RESTARTING, group_key
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.groups import restarts
 from storagenode.migrations.steps import migrate_directory, migrate_engine
 

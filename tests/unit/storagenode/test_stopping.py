@@ -14,7 +14,7 @@ from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.composition import StorageNode
 from storagenode.data_directory import DataDirectory
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 
 
 class Ended(BaseException):

@@ -9,7 +9,7 @@ import pytest
 
 from datamodel.items.key_encoding import table_range
 from storagenode.engines.engine import DATA, TOMBSTONES, expiry_key, feed_key, token_key
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.workers.erasures.purges import SPARED_BYTES_MIN, ranges_to_purge
 from tests.support.stored_bytes import found
 

@@ -8,9 +8,9 @@ from itertools import count
 
 import pytest
 
-from storagenode.engines import leveldb_erasure
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import erasure
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.support.stored_bytes import found
 
 
@@ -142,7 +142,7 @@ def test_a_power_cut_that_tears_a_record_of_the_manifest_is_mended_by_the_next_s
     tmp_path, monkeypatch
 ):
     with closing(write_and_delete(tmp_path)) as engine, monkeypatch.context() as patch:
-        patch.setattr(leveldb_erasure, "finish_erasure", lambda _: None)
+        patch.setattr(erasure, "finish_erasure", lambda _: None)
         asyncio.run(engine.purge(b"d", b"e", keys=True))
     (pending,) = tmp_path.glob("*.erasing")
     manifest = pending.with_suffix("")

@@ -16,7 +16,7 @@ from storagenode.engines.absent_keys import (
     AbsentKeys,
 )
 from storagenode.engines.engine import DATA, EngineDamage
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.support.blob_engine import EagerBlobEngine
 
 

@@ -12,12 +12,13 @@ from unittest import mock
 import pytest
 
 from runtime import system
-from storagenode.engines import leveldb_engine, leveldb_garbage
 from storagenode.engines.blobs import collector, engine, mover
 from storagenode.engines.blobs.directory import FileDirectory
 from storagenode.engines.blobs.formats import BlobFile
 from storagenode.engines.engine import DATA, EngineDamage, Maintenance, WouldBlock
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import engine as leveldb_engine
+from storagenode.engines.leveldb import garbage as leveldb_garbage
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.opening import open_engine
 from tests.support.blob_engine import EagerBlobEngine
 from tests.support.jobs import CountedTurns

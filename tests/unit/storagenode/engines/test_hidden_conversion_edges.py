@@ -8,7 +8,7 @@ from datamodel.items.key_encoding import partition_prefix
 from storagenode.engines.hidden import conversion
 from storagenode.engines.hidden.conversion import ConvertingStore, is_converted
 from storagenode.engines.hidden.heads import head_size_of
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import behind
 from tests.support.hidden_store import NODE_KEYS, convert_once
 

@@ -9,13 +9,13 @@ from functools import partial
 import pytest
 
 from datamodel.items.key_encoding import partition_prefix
-from storagenode.engines import leveldb_cursors
 from storagenode.engines.engine import expiry_key, token_key
 from storagenode.engines.hidden import conversion, cursors
 from storagenode.engines.hidden.conversion import is_converted
 from storagenode.engines.hidden.formats import FENCE_VALUE, PAGES, RECORDS
 from storagenode.engines.hidden.store import HiddenStore
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import cursors as leveldb_cursors
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import behind
 from tests.support.hidden_store import NODE_KEYS, convert_once, shrink
 

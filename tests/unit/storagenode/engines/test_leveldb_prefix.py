@@ -8,9 +8,10 @@ from unittest import mock
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_engine, leveldb_log
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import engine as leveldb_engine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.engine import LevelEngine
 
 KEYS = [b"k%d" % number for number in range(6)]
 
@@ -79,19 +80,19 @@ def test_a_crash_during_the_cut_changes_nothing(tmp_path):
     path = tmp_path / "engine"
     old = in_a_flush(path, KEYS[1:4], KEYS[4:])
     old.write_bytes(b"")
-    assert leveldb_log.cut_to_prefix(path, int(old.stem), ends_no_empty_log=True)
+    assert log_files.cut_to_prefix(path, int(old.stem), ends_no_empty_log=True)
     assert held(path) == held(path) == KEYS[:1]
 
 
 def test_zeros_in_the_middle_of_a_log_end_it(tmp_path):
     """LevelDB passes a block of zeros in silence."""
     with closing(LevelEngine(tmp_path)) as engine:
-        write_each(engine, KEYS, bytes(leveldb_log.BLOCK_BYTES - 26))
+        write_each(engine, KEYS, bytes(log_files.BLOCK_BYTES - 26))
     (log,) = tmp_path.glob("*.log")
-    assert log.stat().st_size == len(KEYS) * leveldb_log.BLOCK_BYTES
+    assert log.stat().st_size == len(KEYS) * log_files.BLOCK_BYTES
     with log.open("r+b") as file:
-        file.seek(2 * leveldb_log.BLOCK_BYTES)
-        file.write(bytes(leveldb_log.BLOCK_BYTES))
+        file.seek(2 * log_files.BLOCK_BYTES)
+        file.write(bytes(log_files.BLOCK_BYTES))
     assert held(tmp_path) == KEYS[:2]
 
 
@@ -101,8 +102,8 @@ def test_a_stray_copy_behind_zeros_is_cut_off(tmp_path):
         write_each(engine, KEYS)
     (log,) = tmp_path.glob("*.log")
     data = log.read_bytes()
-    log.write_bytes(data.ljust(leveldb_log.BLOCK_BYTES, b"\0") + data)
-    assert leveldb_log.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == [log.name]
+    log.write_bytes(data.ljust(log_files.BLOCK_BYTES, b"\0") + data)
+    assert log_files.cut_to_prefix(tmp_path, 0, ends_no_empty_log=True) == [log.name]
     assert log.read_bytes() == data
 
 

@@ -3,9 +3,9 @@
 import os
 from queue import SimpleQueue
 
-from storagenode.engines import leveldb_removal
-from storagenode.engines.leveldb_engine import LevelEngine
-from storagenode.engines.leveldb_removal import SecondNames
+from storagenode.engines.leveldb import removal
+from storagenode.engines.leveldb.engine import LevelEngine
+from storagenode.engines.leveldb.removal import SecondNames
 
 
 def test_what_is_deleted_stays_until_the_next_look(tmp_path):
@@ -34,7 +34,7 @@ def test_a_file_system_without_second_names_is_served_all_the_same(tmp_path, mon
         tried.append(target.name)
         raise PermissionError(1, "Operation not permitted")
 
-    monkeypatch.setattr(leveldb_removal.os, "link", refuse)
+    monkeypatch.setattr(removal.os, "link", refuse)
     (tmp_path / "000001.ldb").write_text("x")
     second = SecondNames(tmp_path, tmp_path / "names")
     second.look()
@@ -56,7 +56,7 @@ def test_a_directory_that_cannot_be_made_is_no_reason_not_to_start(tmp_path):
 
 def test_an_engine_has_them_for_what_it_merges(tmp_path, monkeypatch):
     """Every table that a merge makes needless had its second name by then, and has none soon after."""
-    monkeypatch.setattr(leveldb_removal, "INTERVAL_S", 0.001)
+    monkeypatch.setattr(removal, "INTERVAL_S", 0.001)
     looked, look = SimpleQueue(), SecondNames.look
 
     def noting(self):

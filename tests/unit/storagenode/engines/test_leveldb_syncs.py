@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from runtime import system
-from storagenode.engines import leveldb_engine, leveldb_log
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import engine as leveldb_engine
+from storagenode.engines.leveldb import log_files
+from storagenode.engines.leveldb.engine import LevelEngine
 from tests.support.waiting import until, wait_until
 
 BUFFER_BYTES = 64 << 10  # the least that LevelDB takes
@@ -160,4 +161,4 @@ def test_a_log_that_cannot_be_looked_at_is_neither_flushed_nor_lost(tmp_path, mo
         with pytest.raises(OSError, match="the look has failed"):
             engine.make_durable()
     with pytest.raises(OSError, match="the look has failed"):
-        leveldb_log.first_log(tmp_path)
+        log_files.first_log(tmp_path)

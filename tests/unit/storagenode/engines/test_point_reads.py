@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
-from storagenode.engines import leveldb_engine
-from storagenode.engines.leveldb_engine import GETS_AFTER_SLOW_SEEK, LevelEngine
+from storagenode.engines.leveldb import engine as leveldb_engine
+from storagenode.engines.leveldb.engine import GETS_AFTER_SLOW_SEEK, LevelEngine
 
 
 @pytest.mark.parametrize(("slow_seeks", "gets"), [(0, 0), (1, 0), (2, GETS_AFTER_SLOW_SEEK)])

@@ -5,9 +5,10 @@ from itertools import count, islice
 
 import pytest
 
-from storagenode.engines import leveldb_seeking, range_cache
+from storagenode.engines import range_cache
 from storagenode.engines.engine import EngineDamage, EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import seeking
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.range_cache import CachedRange, RangeCache, behind, prefix_of
 
 TABLE = b"dtable...\0\0"
@@ -88,7 +89,7 @@ def test_a_listed_key_that_leveldb_has_lost_is_a_failure(engine):
 
 @pytest.mark.parametrize(("share", "is_cached"), [(0.99, False), (1.01, True)])
 def test_only_a_slow_step_gives_writes_anything_to_do(tmp_path, share, is_cached):
-    clock = count(0, share * leveldb_seeking.SLOW_STEP_S)
+    clock = count(0, share * seeking.SLOW_STEP_S)
     with closing(LevelEngine(tmp_path, now=clock.__next__)) as engine:
         live(engine.walk(*WHOLE))
         engine.write([(key(1), b"v")])

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 
 
 @pytest.fixture

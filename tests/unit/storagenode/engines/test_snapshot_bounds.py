@@ -9,7 +9,7 @@ import pytest
 from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import SnapshotExpired
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.snapshot_bounds import (
     FULL_S_MAX,
     PINNED_BYTES_MIN,

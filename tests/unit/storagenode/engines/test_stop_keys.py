@@ -9,7 +9,7 @@ import pytest
 
 from storagenode.engines import stop_keys
 from storagenode.engines.bulk_writes import STEP_BYTES, deletion_steps, write_paced
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.stop_keys import SPACING, STOP_VALUE, thinned
 from tests.support.memory_engine import MemoryEngine
 

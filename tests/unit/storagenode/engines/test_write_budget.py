@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb.engine import LevelEngine
 from storagenode.engines.write_budget import (
     BUDGET_BYTES,
     FILES_EASY,

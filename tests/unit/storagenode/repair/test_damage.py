@@ -13,7 +13,7 @@ from storagenode.assembly.supervisor import Supervisor
 from storagenode.data_directory import DamagedDirectory
 from storagenode.engines.blobs import file_set
 from storagenode.engines.engine import EngineDamage, EngineFailure
-from storagenode.engines.leveldb_cursors import failure
+from storagenode.engines.leveldb.cursors import failure
 from storagenode.repair.damage import Cause, is_served_without, judge
 
 SHORTAGES = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM)

@@ -1,4 +1,4 @@
-"""The store on LevelDB: only this file and some of the `leveldb_` files beside it call plyvel.
+"""The store on LevelDB: only this file and some others of its folder call plyvel.
 
 Durability: LevelDB writes its own log without syncing it, which is all that is needed: what was applied is in
 the synced raft log until a checkpoint. `make_durable` makes LevelDB write its memory table to a synced file: a
@@ -8,10 +8,10 @@ too).
 
 Damage: blocks are verified whenever they are read, indexes and filters too (`paranoid_checks`), and by
 compactions, which would else write damage anew under a good checksum. What was verified stays as it was, because it
-was read into memory, never mapped (`leveldb_unmapped`). Where LevelDB or plyvel tell less than they know, this
+was read into memory, never mapped (`unmapped`). Where LevelDB or plyvel tell less than they know, this
 module looks itself: an iterator that ran out of entries may have skipped a block that it could not read; a table
 that is gone counts as "not found"; a lost `CURRENT` as a new database. A build with assertions aborts on some
-damage: see `leveldb_probe`.
+damage: see `probe`.
 
 Deletions: some are written as stop keys, which keep the steps of cursors short (`stop_keys`). Queries and Scans
 seek past the dead records that earlier ones have met (`range_cache`).
@@ -34,7 +34,6 @@ from typing import Any, cast
 
 from runtime import system
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_erasure, leveldb_log, leveldb_tables
 from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.engine import (
     Cursor,
@@ -46,17 +45,18 @@ from storagenode.engines.engine import (
     WriteStep,
     pieces,
 )
-from storagenode.engines.leveldb_cursors import (
+from storagenode.engines.leveldb import erasure, log_files, table_listing
+from storagenode.engines.leveldb.cursors import (
     AnyCursor,
     RawCursor,
     StopKeyWatch,
     failure,
     open_cursor,
 )
-from storagenode.engines.leveldb_garbage import collect_garbage
-from storagenode.engines.leveldb_opening import open_database
-from storagenode.engines.leveldb_removal import SecondNames
-from storagenode.engines.leveldb_seeking import SeekingCursor
+from storagenode.engines.leveldb.garbage import collect_garbage
+from storagenode.engines.leveldb.opening import open_database
+from storagenode.engines.leveldb.removal import SecondNames
+from storagenode.engines.leveldb.seeking import SeekingCursor
 from storagenode.engines.plain import PlainEngine, PlainView
 from storagenode.engines.range_cache import RangeCache, prefix_of
 from storagenode.engines.read_ahead import ReadAhead
@@ -251,7 +251,7 @@ class LevelEngine(PlainEngine):
         ) and time.thread_time() - began > SLOW_SEEK_S
 
     def _choose_point_reads(self) -> None:
-        self._seeks = leveldb_tables.deep_bytes(self._listing()) >= SEEKS_FROM_BYTES
+        self._seeks = table_listing.deep_bytes(self._listing()) >= SEEKS_FROM_BYTES
 
     def lacks(self, key: bytes) -> bool:
         """Whether the filter of a load knows that the key was never written."""
@@ -434,7 +434,7 @@ class LevelEngine(PlainEngine):
 
     def segments(self, start: bytes, end: bytes) -> list[Range]:
         """Divide a range at the first keys of the tables. A key that looks like an escape only shifts a cut."""
-        keys = leveldb_tables.first_keys(self._listing())
+        keys = table_listing.first_keys(self._listing())
         return list(pairwise([start, *sorted(key for key in keys if start < key < end), end]))
 
     def _bounds(self) -> dict[int, tuple[bytes, bytes]]:
@@ -443,10 +443,8 @@ class LevelEngine(PlainEngine):
         LevelDB's property is quicker to read than its manifest, but ambiguous: it does not escape backslashes.
         """
         try:
-            return leveldb_log.table_bounds(
-                self._directory, {number for number, _ in self._tables()}
-            )
-        except leveldb_log.OldManifest as error:
+            return log_files.table_bounds(self._directory, {number for number, _ in self._tables()})
+        except log_files.OldManifest as error:
             raise EngineFailure(f"{self._directory}: {error}") from error
 
     async def compact(self, start: bytes, end: bytes) -> None:
@@ -480,8 +478,8 @@ class LevelEngine(PlainEngine):
             is_clean = await self._rewrite(start, end)
         async with self._erasing:
             try:
-                await asyncio.to_thread(leveldb_erasure.erase_keys, self._directory, start, end)
-            except (OSError, ValueError, leveldb_log.OldManifest) as error:
+                await asyncio.to_thread(erasure.erase_keys, self._directory, start, end)
+            except (OSError, ValueError, log_files.OldManifest) as error:
                 raise EngineFailure(f"{self._directory}: {error}") from error
 
     def _next_stop_keys(self, start: bytes, end: bytes) -> tuple[list[bytes], bytes]:
@@ -570,7 +568,7 @@ class LevelEngine(PlainEngine):
                 time.sleep(POLL_S)
             self._wait_until(lambda backlog: not backlog.is_flushing)
             logs = self._logs()
-            if leveldb_log.has_empty_log(self._directory):
+            if log_files.has_empty_log(self._directory):
                 # Probe: an empty log gets a batch before it ends, so that recovery can tell a loss.
                 self._commit(self._write_batch(), ())
             compact = partial(self._db.compact_range, start=start, stop=end)
@@ -603,7 +601,7 @@ class LevelEngine(PlainEngine):
 
     def _sync_logs(self) -> None:
         # A flush ends an empty log if LevelDB has just begun that by itself. Recovery cuts all behind such a log.
-        while leveldb_log.has_empty_log(self._directory, ended=True) and any(
+        while log_files.has_empty_log(self._directory, ended=True) and any(
             each.is_alive() for each in self._flushes
         ):
             time.sleep(FLUSH_POLL_S)
@@ -634,9 +632,7 @@ class LevelEngine(PlainEngine):
         machine the tables can stay as they are although LevelDB has work left.
         """
         before = None
-        while (tables := self._tables()) != before or leveldb_tables.has_full_level(
-            self._listing()
-        ):
+        while (tables := self._tables()) != before or table_listing.has_full_level(self._listing()):
             before = tables
             time.sleep(COMPACTION_START_S)
             self._db.compact_range(start=_NOWHERE[0], stop=_NOWHERE[1])
@@ -666,10 +662,10 @@ class LevelEngine(PlainEngine):
 
     def _tables(self) -> set[tuple[int, int]]:
         """Number and size of each table in use."""
-        return leveldb_tables.tables(self._listing())
+        return table_listing.tables(self._listing())
 
     def _listing(self) -> bytes:
-        return cast("bytes", self._db.get_property(leveldb_tables.PROPERTY))
+        return cast("bytes", self._db.get_property(table_listing.PROPERTY))
 
     def snapshot(self) -> LevelSnapshot:
         """A LevelDB snapshot."""

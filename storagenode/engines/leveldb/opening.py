@@ -12,9 +12,9 @@ from typing import Any
 
 from runtime import durable, system
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines import leveldb_creation, leveldb_erasure, leveldb_log, leveldb_unmapped
 from storagenode.engines.engine import EngineDamage, EngineFailure
-from storagenode.engines.leveldb_cursors import failure
+from storagenode.engines.leveldb import creation, erasure, log_files, unmapped
+from storagenode.engines.leveldb.cursors import failure
 
 log = logging.getLogger(__name__)
 
@@ -28,15 +28,15 @@ def open_database(directory: Path, **options: object) -> Any:
     context = f"cannot open the engine in {directory}: "
     durable.make_folder(directory)
     try:
-        leveldb_unmapped.prevent_mapping(directory / _SCRATCH)
-        leveldb_creation.create_if_missing(directory)
-    except (plyvel().Error, leveldb_unmapped.StillMapped) as error:
+        unmapped.prevent_mapping(directory / _SCRATCH)
+        creation.create_if_missing(directory)
+    except (plyvel().Error, unmapped.StillMapped) as error:
         raise EngineFailure(f"{context}{error}") from error
     try:
-        leveldb_erasure.finish_erasure(directory)
-        first_log = leveldb_log.first_log(directory)
+        erasure.finish_erasure(directory)
+        first_log = log_files.first_log(directory)
         is_filled = _has_filled_logs(directory)
-        if cut := leveldb_log.cut_to_prefix(directory, first_log, ends_no_empty_log=is_filled):
+        if cut := log_files.cut_to_prefix(directory, first_log, ends_no_empty_log=is_filled):
             log.warning("the engine's own log breaks off and is cut there", extra={"files": cut})
         try:
             return _open_as_it_is(directory, options)
@@ -44,15 +44,15 @@ def open_database(directory: Path, **options: object) -> Any:
             # LevelDB's own log is not synced, so after a crash of the machine its tail may be anything; so may a
             # record of the manifest that was being written. What they held since the last `make_durable` is applied
             # again from the node's log: without the damaged part the store is as it once was.
-            cut = leveldb_log.cut_manifest(directory) + leveldb_log.cut_damage(directory, first_log)
+            cut = log_files.cut_manifest(directory) + log_files.cut_damage(directory, first_log)
             if not cut:
                 raise
             # Probe: LevelDB's log is cut at a torn record.
             extra = {"files": cut, "reason": str(error)}
             log.warning("the engine's own log was damaged and is cut there", extra=extra)
-        leveldb_log.first_log(directory)
+        log_files.first_log(directory)
         return _open_as_it_is(directory, options)
-    except leveldb_log.OldManifest as error:
+    except log_files.OldManifest as error:
         raise EngineDamage(f"{context}{error}") from error
     except plyvel().Error as error:
         raise failure(error, context) from error

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from runtime.process.leveldb_binding import plyvel
-from storagenode.engines.leveldb_log import (
+from storagenode.engines.leveldb.log_files import (
     FULL,
     HEADER,
     NEW_FILE,

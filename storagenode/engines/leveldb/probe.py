@@ -24,16 +24,16 @@ from pathlib import Path
 from typing import Final
 
 from runtime import system
-from storagenode.engines import leveldb_unmapped
 from storagenode.engines.engine import EngineFailure
-from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.leveldb import unmapped
+from storagenode.engines.leveldb.engine import LevelEngine
 
 log = logging.getLogger(__name__)
 
 PROBE_S_MAX: Final = 60.0
 """A probe that takes longer is ended, and has found nothing."""
 
-_PACKAGES: Final = Path(__file__).resolve().parents[2]
+_PACKAGES: Final = Path(__file__).resolve().parents[3]
 _SCRATCH: Final = "probe"  # LevelDB takes no notice of such a directory
 _LIBRARY_WORKS: Final = "the library works"
 # A failed assertion as glibc, musl and macOS word it; the last is LevelDB's own check in builds with assertions.
@@ -89,7 +89,7 @@ def _copy(directory: Path, copy: Path) -> None:
 def _exercise(copy: Path) -> None:
     """The child's work. The node itself deals with damage that LevelDB reports."""
     # This writes and reads a store of its own, on which a broken library would abort as well.
-    leveldb_unmapped.prevent_mapping(copy / "control")
+    unmapped.prevent_mapping(copy / "control")
     sys.stdout.write(f"{_LIBRARY_WORKS}\n")
     sys.stdout.flush()
     with contextlib.suppress(EngineFailure), contextlib.closing(LevelEngine(copy)) as engine:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines.engine import EngineFailure, Range, Taken, take_singly
-from storagenode.engines.leveldb_cursors import StopKeyCursor, StopKeyWatch, failure
+from storagenode.engines.leveldb.cursors import StopKeyCursor, StopKeyWatch, failure
 from storagenode.engines.range_cache import STEPS_MAX, CachedRange, Hit, RangeCache, behind
 from storagenode.engines.stop_keys import STOP_VALUE
 

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from runtime import durable, system
-from storagenode.engines import leveldb_log
+from storagenode.engines.leveldb import log_files
 
 _PENDING: Final = ".erasing"
 """The suffix of the file with a manifest's new records: msgpack [[offset, record], ...]. LevelDB ignores it."""
@@ -30,14 +30,14 @@ def erase_keys(directory: Path, start: bytes, end: bytes) -> None:
         OSError: A file cannot be read or written.
         OldManifest: The manifest is damaged.
     """
-    manifest = leveldb_log.current_manifest(directory)
+    manifest = log_files.current_manifest(directory)
     data = manifest.read_bytes()
     # Listed after the reading, since a table is written before its record.
     names = (os.path.splitext(name) for name in os.listdir(directory))
     tables = {
         int(stem) for stem, suffix in names if suffix in (".ldb", ".sst") and stem.isdecimal()
     }
-    if records := leveldb_log.records_without_keys(data, tables, start, end):
+    if records := log_files.records_without_keys(data, tables, start, end):
         pending = manifest.with_suffix(_PENDING)
         durable.write_file(pending, msgspec.msgpack.encode(records), draft="erasing.new")
         finish_erasure(directory)
@@ -54,7 +54,7 @@ def finish_erasure(directory: Path) -> None:
         try:
             records = msgspec.msgpack.decode(pending.read_bytes(), type=list[tuple[int, bytes]])
         except msgspec.DecodeError as error:
-            raise leveldb_log.OldManifest(f"{pending.name} is damaged") from error
+            raise log_files.OldManifest(f"{pending.name} is damaged") from error
         # An earlier release may have opened the store meanwhile, and so replaced the manifest.
         with suppress(FileNotFoundError), pending.with_suffix("").open("r+b") as file:
             size = file.seek(0, os.SEEK_END)
