@@ -15,6 +15,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     stored_times.py          waiting periods that a wrong clock may have begun
     formatting.py            times, durations and sizes as text
     plurals.py               a number with its noun, for messages
+    wording.py               lists of names and times, for messages
     compression.py           zstd, on every Python
 
 Read `items/items.py` first, then `items/key_encoding.py`.

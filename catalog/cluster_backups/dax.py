@@ -5,9 +5,9 @@ from itertools import count
 from typing import NamedTuple
 
 from catalog.cluster_backups.omissions import NAMESAKE, Omission
-from catalog.cluster_backups.wording import some
 from catalog.dax.rows import DaxConfiguration
 from datamodel.plurals import counted
+from datamodel.wording import some
 
 
 class MergedDax(NamedTuple):

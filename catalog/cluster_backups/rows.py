@@ -14,6 +14,8 @@ ClusterBackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "FAILED", "DEL
 
 CLUSTER_BACKUPS_MAX: Final = 1000
 """Maximum number of cluster backups. A further one is refused."""
+UNREADABLE: Final = "the store cannot be read"
+"""Begins a verification's problem that is no damage, so that a new copy of the table would not repair it."""
 _NEEDS_OMISSIONS: Final = "An admin of release 0.8.0 would not finish this restore."
 """A note in stored restores. It is left in a completed one only if its admin has skipped the services."""
 

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from catalog.cluster_backups.omissions import DELETED, TABLE, Omission
 from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import some, time_text
 from datamodel.stored_times import is_in_future
+from datamodel.wording import some, time_text
 
 RETRY_MS: Final = 600_000
 """The time from the start of a backup that has failed to the next attempt, unless the next interval comes first."""

@@ -9,9 +9,9 @@ from typing import TypeVar
 from uuid import UUID, uuid5
 
 from catalog.cluster_backups.omissions import Omission
-from catalog.cluster_backups.wording import some
 from catalog.tables.table_descriptions import TableDescription
 from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow
+from datamodel.wording import some
 
 _Trigger = TypeVar("_Trigger", MappingRow, DestinationRow)
 

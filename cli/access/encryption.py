@@ -6,7 +6,6 @@ import time
 from operator import methodcaller
 from typing import Final, TextIO
 
-from catalog.cluster_backups.wording import some
 from cli.access.key_account import WAIT_S, describe_keys, fetch_with_keys
 from cli.base.consent import demand_consent
 from cli.base.failures import EXIT_INCOMPLETE
@@ -15,6 +14,7 @@ from cli.connecting.connection import AdminTarget
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_encryption
+from datamodel.wording import some
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from catalog.cluster_backups.wording import NAMES_SHOWN_MAX
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import ask_admin
+from datamodel.wording import NAMES_SHOWN_MAX
 from proto import admin_pb2
 
 WAIT_S: Final = 20.0

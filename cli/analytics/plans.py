@@ -9,8 +9,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from catalog.cluster_backups.wording import some
 from cli.analytics.columns import TYPES_COLUMN, Column, Form, Layout, places
+from datamodel.wording import some
 
 _TYPES: Final = {
     Form.TEXT: "VARCHAR",

@@ -12,7 +12,6 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TextIO
 
-from catalog.cluster_backups.wording import some
 from cli.analytics import folders, printing
 from cli.analytics.columns import Batches, Layout, choose_layout, places, remarks
 from cli.analytics.failures import AnalysisFailed
@@ -30,6 +29,7 @@ from cli.base.times import check_zone
 from cli.connecting.flags import find_admin
 from datamodel.items.items import Item, decode_item
 from datamodel.plurals import counted
+from datamodel.wording import some
 
 if TYPE_CHECKING:
     from cli.analytics.queries import Query

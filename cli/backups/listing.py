@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from catalog.cluster_backups.wording import UNREADABLE, some, time_text
+from catalog.cluster_backups.rows import UNREADABLE
 from cli.backups.exit_codes import is_incomplete
 from cli.base.terminal import render_table
 from datamodel.plurals import counted
+from datamodel.wording import some, time_text
 from proto import admin_pb2
 
 ENDED_SHOWN_MAX: Final = 30

@@ -4,9 +4,9 @@ import argparse
 import sys
 from typing import TYPE_CHECKING, Any, Final, TextIO
 
-from catalog.cluster_backups.wording import some
 from cli.base.consent import add_consent, demand_consent
 from cli.connecting.flags import add_asked, changes_cluster, find_admin
+from datamodel.wording import some
 
 if TYPE_CHECKING:
     from cli.connecting.connection import AdminTarget

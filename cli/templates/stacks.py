@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from catalog.cluster_backups.wording import some
 from cli.templates import tables
 from cli.templates.contents import Contents, Note, Resource, Table
 from cli.templates.errors import SeedError
@@ -18,6 +17,7 @@ from cli.templates.inputs import Inputs
 from cli.templates.places import Start, line_of
 from cli.templates.properties import NOT_FOLLOWED, is_mistyped, oddities, stray_parts
 from cli.templates.values import Unusable, Value, kind_of, text_of
+from datamodel.wording import some
 from runtime import system
 
 NESTING_MAX: Final = 10

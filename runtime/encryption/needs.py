@@ -11,9 +11,9 @@ from typing import NamedTuple
 from catalog.access_rows import CLUSTER, KeyringRow
 from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
-from catalog.cluster_backups.wording import some
 from catalog.kms.encryption_rows import EncryptionRow, KeyHistoryRow, TableKeysRow
 from catalog.kms.rows import KmsKey, master_key_ids
+from datamodel.wording import some
 from proto.replication_pb2 import RegionKeys
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView

@@ -6,7 +6,7 @@ from dataclasses import replace
 from catalog.alarms.rows import ACTIONS_OF, Account, AlarmRow, Alarms
 from catalog.cluster_backups.omissions import NAMESAKE, Omission
 from catalog.cluster_backups.settings import Attachments, moved_uid
-from catalog.cluster_backups.wording import some
+from datamodel.wording import some
 from services.alarms.changes import Change, create
 
 

@@ -24,13 +24,13 @@ from catalog.cluster_backups.omissions import DELETED, TABLE, Omission, kept
 from catalog.cluster_backups.rows import CLUSTER_BACKUPS_MAX, ClusterBackupRow, RestoreOrderRow
 from catalog.cluster_backups.schedule import Expiry
 from catalog.cluster_backups.strong_tables import has_own_items
-from catalog.cluster_backups.wording import some, time_text
 from catalog.job_kinds import CLUSTER_BACKUP
 from catalog.json_rows import table_of_text, table_text
 from catalog.rows import JobRow, TableRow
 from catalog.tables.system_tables import users_tables
 from datamodel.plurals import counted
 from datamodel.stored_times import is_in_future
+from datamodel.wording import some, time_text
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchanged, update
 from runtime.cluster.catalog_view import CatalogView

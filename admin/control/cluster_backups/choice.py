@@ -11,10 +11,10 @@ from catalog.backups.times import SPOILED, moment_at, restorable, spoiled_at
 from catalog.cluster_backups.omissions import DELETED, MORE, TABLE, Omission
 from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.cluster_backups.strong_tables import has_own_items
-from catalog.cluster_backups.wording import some, time_text
 from catalog.json_rows import table_of_text
 from catalog.strong_tables.archives import is_converting
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.wording import some, time_text
 
 STRAGGLER_US: Final = 60_000_000
 """An archive that ends more than this before the newest one does not hold the others back."""

@@ -15,10 +15,10 @@ from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.stored import CatalogCopy
 from admin.control.cluster_backups.targets import Target
 from catalog.access_rows import AuthMode
-from catalog.cluster_backups.wording import some
 from catalog.identities.directory import Directory
 from catalog.kms.rows import KmsKey, master_key_ids
 from catalog.stored_rows import row_key
+from datamodel.wording import some
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import kms_copy_key, store_prefix_in
 from runtime.archive.listing import read_object

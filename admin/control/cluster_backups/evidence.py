@@ -9,8 +9,7 @@ from admin.control.cluster_backups.listings import shown_omissions
 from admin.control.cluster_backups.subjects import Subject, subject_key
 from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.backups.verifications import VerificationRow
-from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import UNREADABLE
+from catalog.cluster_backups.rows import UNREADABLE, ClusterBackupRow
 from datamodel.formatting import iso_time_ms
 from proto import admin_pb2
 from runtime.archive.formats import Damaged

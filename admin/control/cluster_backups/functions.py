@@ -16,10 +16,10 @@ from admin.control.cluster_backups.stored import PlannedFunction, PlannedService
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from catalog.cluster_backups.omissions import NAMESAKE, Omission
 from catalog.cluster_backups.rows import RestoreOrderRow
-from catalog.cluster_backups.wording import some
 from catalog.stored_rows import row_key
 from catalog.triggers.rows import LATEST, Code, FunctionRow
 from catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
+from datamodel.wording import some
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.objects.store import ObjectStore

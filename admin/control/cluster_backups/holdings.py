@@ -9,8 +9,8 @@ from admin.control.cluster_backups.choice import Archived, Holdings, Source, of_
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import some
 from catalog.json_rows import table_of_text
+from datamodel.wording import some
 from runtime.archive import listing
 from runtime.archive.formats import BackupManifest, Damaged, ListedArchive, backup_key, listed_key
 from runtime.objects.store import NoSuchObject

@@ -9,9 +9,9 @@ from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from catalog.cluster_backups.kms_keys import SavedKms, missing_materials, other_aliases, to_restore
 from catalog.cluster_backups.omissions import Omission
 from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import some
 from catalog.kms.rows import KmsAlias, KmsGrant, KmsKey, KmsRow
 from catalog.stored_rows import row_key
+from datamodel.wording import some
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher

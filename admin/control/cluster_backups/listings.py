@@ -17,9 +17,9 @@ from catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from catalog.backups.times import restorable
 from catalog.cluster_backups.omissions import Omission
 from catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow, Stage
-from catalog.cluster_backups.wording import some
 from catalog.strong_tables.archives import ITEMS_MOVED
 from catalog.tables.system_tables import is_system
+from datamodel.wording import some
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

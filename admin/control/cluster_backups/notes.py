@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from admin.control.cluster_backups.stored import RestorePlan
 from catalog.cluster_backups.identities import missing_rows
 from catalog.cluster_backups.settings import expiry_attribute
-from catalog.cluster_backups.wording import some
 from catalog.identities.directory import Directory
 from catalog.identities.rows import AccessKey
 from catalog.json_rows import table_of_text
 from datamodel.plurals import counted
+from datamodel.wording import some
 
 
 def _about(names: Sequence[str], sentence: str) -> Iterator[str]:

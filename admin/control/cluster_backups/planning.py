@@ -46,13 +46,13 @@ from catalog.cluster_backups.rows import (
     restored_table_ids,
 )
 from catalog.cluster_backups.strong_tables import ITEMS_ELSEWHERE, judged_source
-from catalog.cluster_backups.wording import some, time_text
 from catalog.job_kinds import RESTORE_ORDER
 from catalog.json_rows import table_of_text
 from catalog.rows import TableRow
 from catalog.strong_tables.membership import shall_have_row
 from catalog.strong_tables.settings import belong_together
 from datamodel.api.table_names import table_name_fault
+from datamodel.wording import some, time_text
 from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher

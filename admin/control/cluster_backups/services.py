@@ -23,11 +23,11 @@ from catalog.cluster_backups.triggers import (
     planned_triggers,
     title_of,
 )
-from catalog.cluster_backups.wording import some
 from catalog.dax.rows import CONFIGURATION, DaxConfiguration
 from catalog.quotas.rows import NO_QUOTAS, PREFIXES_MAX, QUOTAS, Quotas
 from catalog.stored_rows import row_key
 from catalog.triggers.rows import DestinationRow, MappingRow, TriggerRow, TriggerState
+from datamodel.wording import some
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update

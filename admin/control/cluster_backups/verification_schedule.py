@@ -22,7 +22,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from catalog.backups.rows import ArchiveRow, BackupRow
 from catalog.backups.verifications import VerificationRow
-from catalog.cluster_backups.wording import UNREADABLE
+from catalog.cluster_backups.rows import UNREADABLE
 from datamodel.stored_times import is_in_future
 from proto import admin_pb2
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove

@@ -38,11 +38,11 @@ from admin.control.cluster_backups.targets import Origin, Remarks
 from catalog.backups.rows import ArchiveRow, BackupRow, Moment, row_name
 from catalog.backups.verifications import VerificationRow
 from catalog.cluster_backups.omissions import kept
-from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import UNREADABLE, some
+from catalog.cluster_backups.rows import UNREADABLE, ClusterBackupRow
 from catalog.json_rows import table_of_text
 from catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
 from catalog.tables.table_descriptions import TableDescription
+from datamodel.wording import some
 from proto import admin_pb2
 from runtime.access.secret_cipher import SecretCipher, own_keys
 from runtime.archive.formats import Damaged, ListedArchive, listed_key, store_prefix_in

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from math import ceil
 
-from catalog.cluster_backups.wording import some
 from catalog.tables.system_tables import users_tables
 from catalog.tables.table_descriptions import TableDescription
 from datamodel.formatting import iso_time
+from datamodel.wording import some
 from proto import admin_pb2
 from runtime.audit.items import Selection
 from runtime.audit.source import Description

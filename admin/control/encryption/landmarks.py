@@ -14,7 +14,7 @@ from typing import NamedTuple
 from admin.control.cluster_backups.stored import manifest_key
 from catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import some
+from datamodel.wording import some
 from runtime.archive.formats import store_prefix_in, table_folder
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import NoSuchFolder, ObjectStore, StoreUnavailable

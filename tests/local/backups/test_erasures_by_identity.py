@@ -12,10 +12,10 @@ from admin.control.backups.loads import Loads
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
 from catalog.backups.rows import RestoreRow
-from catalog.cluster_backups.wording import time_text
 from catalog.erasures.rows import ErasureRow
 from catalog.tables.lineage import NO_LINEAGE
 from datamodel.items.erased_keys import erased_keys
+from datamodel.wording import time_text
 from runtime.archive.erasure_bundles import RECORDS_MIN
 from runtime.archive.erasure_records import StoredErasure, erasure_key
 from runtime.archive.formats import ERASED_PASTS, decode_document

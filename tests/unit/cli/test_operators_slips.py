@@ -11,7 +11,7 @@ from unittest import mock
 import grpc
 import pytest
 
-from catalog.cluster_backups.wording import UNREADABLE
+from catalog.cluster_backups.rows import UNREADABLE
 from cli.backups.listing import describe_verified
 from cli.main import build_parser, main
 from cli.up.local_regions import Regions, region_arguments

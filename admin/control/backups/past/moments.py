@@ -9,8 +9,8 @@ from admin.control.backups.reconciler import ArchiveReconciler, Watermarks
 from catalog.backups.key_conversions import as_archived
 from catalog.backups.rows import ArchiveRow, Moment, Window, row_name
 from catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
-from catalog.cluster_backups.wording import time_text
 from catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
+from datamodel.wording import time_text
 from proto.wire.archive_messages import Watermark
 from runtime.cluster.catalog import CatalogClient
 

@@ -15,10 +15,10 @@ from admin.control.encryption.landmarks import StoreLacks, landmarks, unmet
 from admin.control.encryption.states import encryption_row
 from catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from catalog.cluster_backups.rows import ClusterBackupRow
-from catalog.cluster_backups.wording import some
 from catalog.kms.encryption_rows import SEVERAL_KEYS, EncryptionRow, TableKeysRow
 from catalog.kms.rows import KmsKey
 from catalog.tables.encryption import BUILT_IN
+from datamodel.wording import some
 from proto.admin_pb2 import KeyAccount, KeyNeeds
 from runtime.archive.formats import store_prefix_in, table_folder
 from runtime.cluster.catalog_view import CatalogView

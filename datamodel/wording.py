@@ -7,8 +7,6 @@ from datamodel.formatting import iso_time_ms
 
 NAMES_SHOWN_MAX: Final = 10
 """Maximum names that one sentence lists. The others are only counted."""
-UNREADABLE: Final = "the store cannot be read"
-"""Begins a verification's problem that is no damage, so that a new copy of the table would not repair it."""
 
 
 def some(names: Iterable[str]) -> str:
