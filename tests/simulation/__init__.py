@@ -24,6 +24,6 @@
     seeds/       the seeds with which tests find planted bugs, and the command that renews them
 
 `python -m tests.simulation` runs the simulators that `simulators.py` lists. Those of whole clusters are presets of
-`parts.py`. The tests here run a few seeds of each. docs/testing/simulation.md says what goes wrong in these
-worlds, and what must hold all the same.
+`parts.py`. `planted.py` shows that they find planted bugs. docs/testing/simulation.md says what goes wrong in
+these worlds, and what must hold all the same.
 """

@@ -9,7 +9,7 @@ import argparse
 import gc
 import sys
 
-from tests.simulation import running
+from tests.simulation import planted, running
 from tests.simulation.raft import run as raft
 from tests.simulation.simulators import SIMULATORS
 from tests.support.programs import listing, run_in_turn
@@ -18,7 +18,7 @@ from tests.support.programs import listing, run_in_turn
 def run_one(name: str, flags: list[str]) -> bool:
     """Do what the flags ask of one simulator, and return whether all went well."""
     parser = argparse.ArgumentParser(description=SIMULATORS[name].summary)
-    parser.add_argument("--seeds", help="FROM:TO (0:20; with --mutations 0:500)")
+    parser.add_argument("--seeds", help="FROM:TO (0:20; with --mutations 0:60)")
     parser.add_argument("--replay", type=int, help="one seed, with its trace")
     parser.add_argument("--mutations", action="store_true", help="search for each planted bug")
     parser.add_argument("--only", default="", help="of the bugs, those with this in their names")
@@ -27,16 +27,21 @@ def run_one(name: str, flags: list[str]) -> bool:
     if arguments.replay is not None:
         print(text := running.trace_of(name, arguments.replay))
         return text.endswith(running.PASSED)
-    bounds = arguments.seeds or ("0:500" if arguments.mutations else "0:20")
-    seeds = range(*map(int, bounds.split(":")))
+    seeds = planted.SEEDS if arguments.mutations else range(20)
+    if arguments.seeds:
+        seeds = range(*map(int, arguments.seeds.split(":")))
     if not arguments.mutations:
         return running.run(name, seeds)
-    found = []
+    are_all_found = True
     for bug in SIMULATORS[name].mutations:
         if arguments.only in bug:
-            found.append(running.search(name, bug, seeds))
-            print(f"{bug}: {found[-1] or 'NOT FOUND'}", flush=True)
-    return all(found)
+            print(f"{bug}: ", end="", flush=True)
+            try:
+                planted.find_bug(name, bug, seeds)
+            except planted.Unproved as reason:
+                print(f"NOT FOUND: {reason}", flush=True)
+                are_all_found = False
+    return are_all_found
 
 
 def main(arguments: list[str]) -> int:

@@ -35,6 +35,11 @@ class Simulator(NamedTuple):
         """The patches of each planted bug, by the bug's name."""
         return _named(self.bugs) if self.bugs else {}
 
+    @property
+    def harms(self) -> dict[str, Any]:
+        """The `Harm` of each planted bug. The table is named like that of the patches, with `HARMS`."""
+        return _named(self.bugs.replace("MUTATIONS", "HARMS")) if self.bugs else {}
+
 
 def _named(name: str) -> Any:
     return resolve_name(f"{__package__}.{name}")
