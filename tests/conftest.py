@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, settings
 
 from quorate.testing import _process
 from runtime.bulkheads import reloading
+from tests import restore_shell
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import HERE, THERE, running_regions
 from tests.conformance.runner import AS_ON_AWS
@@ -34,9 +35,6 @@ DAMAGING = (
 )
 """Folders whose tests damage replicas on purpose, and judge the outcome by themselves."""
 
-# No client of a test may look for credentials on the network.
-os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-
 # A shell starts background jobs with SIGINT ignored. Commands that tests interrupt would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -57,6 +55,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--sign", action="store_true", help="sign requests with the credentials of boto"
     )
     group.addoption("--loose", action="store_true", help="allow for the wording of newer regions")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--endpoint"):
+        restore_shell()
+        os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 @pytest.fixture(scope="session")

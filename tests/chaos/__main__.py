@@ -31,6 +31,7 @@ from pathlib import Path
 from statistics import median
 
 from runtime.settings.flags import whole_number
+from tests import restore_shell
 from tests.chaos import sick_machines, turnover
 from tests.chaos.all_features import all_features
 from tests.chaos.blob_files import ALWAYS, blobs_from, dress_large
@@ -418,6 +419,8 @@ def order(options: argparse.Namespace, able: list[Fault], chance: random.Random)
 def main(argv: list[str]) -> int:
     """Run; returns the exit status."""
     options = parse(argv)
+    if options.cluster or options.compose:
+        restore_shell()
     seed = options.seed or random.SystemRandom().randrange(1, 1 << 30)
     chance = random.Random(seed)
     end_once()

@@ -17,6 +17,7 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.key_files import KeyPair, read_access_key
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT, LocalCluster, http_get
 from tests.support.waiting import wait_until
 
@@ -84,7 +85,7 @@ class Operator:
         environment = {
             name: text for name, text in os.environ.items() if not name.startswith("AWS_")
         }
-        environment["QUORATE_DATA_DIR"] = str(self.cluster.data_dir)
+        environment |= NO_AWS_ACCOUNT | {"QUORATE_DATA_DIR": str(self.cluster.data_dir)}
         if key is not None:
             environment |= {
                 "AWS_ACCESS_KEY_ID": key.key_id,

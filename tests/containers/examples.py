@@ -19,6 +19,7 @@ from pathlib import Path
 import yaml
 
 from quorate.testing import Database
+from tests import NO_AWS_ACCOUNT
 from tests.chaos.containers import Engine, find_engine
 from tests.cluster.harness import ROOT
 from tests.containers.compose import DOCKERFILE, free_ports
@@ -58,7 +59,7 @@ class Examples:
             subprocess.Popen(
                 command,
                 cwd=self._folder / cwd,
-                env={**inherited, "AWS_EC2_METADATA_DISABLED": "true", **variables},
+                env=inherited | NO_AWS_ACCOUNT | variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

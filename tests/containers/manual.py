@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT
 from tests.support.waiting import wait_until
 
@@ -51,7 +52,7 @@ class Shell:
             self._bash = subprocess.Popen(
                 ["bash", "-e", "-o", "pipefail"],
                 cwd=folder,
-                env=inherited | {"PATH": path, "AWS_EC2_METADATA_DISABLED": "true"},
+                env=inherited | NO_AWS_ACCOUNT | {"PATH": path},
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,

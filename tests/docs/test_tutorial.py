@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import running_cluster
 from tests.docs.examples import ROOT, blocks_of
 
@@ -93,7 +94,7 @@ class Reader:
             name: value
             for name, value in os.environ.items()
             if not name.startswith(("AWS_", "QUORATE_"))
-        }
+        } | NO_AWS_ACCOUNT
         self._environment["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         (folder / "variables.sh").touch()
 

@@ -9,6 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests import restore_shell
 from tests.cluster.harness import running_cluster
 from tests.fuzz.fuzzer import Fuzzer, Report
 from tests.fuzz.watch import Watch
@@ -32,6 +33,7 @@ def main() -> int:
     seed = int(time.time()) if options.seed is None else options.seed
     print(f"seed {seed}", flush=True)
     if options.endpoint:
+        restore_shell()
         worlds = Worlds(options.endpoint, options.grpc_endpoint, f"run-{seed}-")
         report = _run(
             Fuzzer(worlds, seed, options.operation), None, options.seconds, options.rounds

@@ -5,7 +5,6 @@ database, where it must refuse and change nothing, or it names the test that sho
 """
 
 import json
-import os
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -232,8 +231,6 @@ def scene(tmp_path_factory):
         ) as server,
         pytest.MonkeyPatch.context() as patch,
     ):
-        for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_"))]:
-            patch.delenv(name)
         patch.setenv("QUORATE_ADMIN", server.admin_address)
         patch.setenv("AWS_ACCESS_KEY_ID", ROOT_KEY.access_key)
         patch.setenv("AWS_SECRET_ACCESS_KEY", ROOT_KEY.secret_key)

@@ -14,6 +14,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.up.ports import PortBook
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region, quorate, running_regions
 from tests.support.waiting import wait_until
@@ -44,7 +45,7 @@ def run_example(name, regions):
     code = found[1].replace(".quorate", str(regions[0].data_dir.parent))
     for port, region in zip((50051, 50052), regions, strict=True):
         code = code.replace(f"127.0.0.1:{port}", region.grpc)
-    path = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    path = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", **NO_AWS_ACCOUNT}
     done = subprocess.run(
         ["bash", "-euc", code], env=path, cwd=ROOT, capture_output=True, text=True, timeout=120
     )

@@ -19,6 +19,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError
 
 from quorate.testing import local
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 from tests.support.children import DYING_WITH_PARENT
@@ -59,11 +60,10 @@ def shell(script: str, folder: Path, **variables: str) -> str:
     environment |= {
         "PATH": f"{folder}:{Path(sys.executable).parent}:{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT),
-        "AWS_CONFIG_FILE": os.devnull,
+        **NO_AWS_ACCOUNT,
         "AWS_ACCESS_KEY_ID": "test",
         "AWS_SECRET_ACCESS_KEY": "test",
         "AWS_DEFAULT_REGION": "us-east-1",
-        "AWS_EC2_METADATA_DISABLED": "true",
         "no_proxy": HOST,
     }
     done = subprocess.run(

@@ -14,6 +14,7 @@ import pytest
 from cli.main import main as command
 from runtime.inspection.checkup.disks import MOUNTS, file_system_of
 from runtime.process.key_files import KeyPair
+from tests import NO_AWS_ACCOUNT
 from tests.chaos.disks import small_disk, why_not_mount
 from tests.cluster.diagnosing.planting import (
     age_certificate,
@@ -67,7 +68,7 @@ class Said:
         clean = {name: text for name, text in os.environ.items() if not name.startswith("AWS_")}
         done = subprocess.run(
             [sys.executable, "-m", "admin", "doctor", "--json", f"--data-dir={cluster.data_dir}", *flags],
-            cwd=ROOT, env=clean, capture_output=True, text=True, timeout=250, check=False,
+            cwd=ROOT, env=clean | NO_AWS_ACCOUNT, capture_output=True, text=True, timeout=250, check=False,
         )  # fmt: skip
         assert done.stdout, done.stderr
         print(done.stdout, done.stderr)

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT
 from tests.support.waiting import wait_until
 
@@ -24,7 +25,7 @@ class Command:
         self.process = subprocess.Popen(
             [*program, *words],
             cwd=ROOT,
-            env=inherited | keys | {"AWS_EC2_METADATA_DISABLED": "true"} | variables,
+            env=inherited | keys | NO_AWS_ACCOUNT | variables,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -3,7 +3,6 @@
 import asyncio
 import gzip
 import json
-import os
 from contextlib import closing
 
 import boto3
@@ -71,8 +70,6 @@ def renewals(server, tmp_path, monkeypatch):
     file = tmp_path / "credentials"
     server.renew(file)
     with gate_before(server) as gate:
-        for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_S3_"))]:
-            monkeypatch.delenv(name)
         monkeypatch.setenv("AWS_ENDPOINT_URL_S3", gate.endpoint)
         monkeypatch.setenv("QUORATE_S3_CREDENTIALS_FILE", str(file))
 

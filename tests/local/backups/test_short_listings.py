@@ -1,7 +1,5 @@
 """An import and a bulk put from an S3 service that pages wrongly take all items, or fail."""
 
-import os
-
 import pytest
 
 from tests.local.backups import test_bulk_puts as bulk_puts
@@ -22,8 +20,6 @@ def errors_for_tokens(request):
 @pytest.fixture
 def server(monkeypatch):
     with stand_in() as running:
-        for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_S3_"))]:
-            monkeypatch.delenv(name)
         for name, text in (OWN | {"AWS_ENDPOINT_URL_S3": running.url}).items():
             monkeypatch.setenv(name, text)
         running.content |= {f"in/{at}": imports.lines(item) for at, item in enumerate(ITEMS)}

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests import NO_AWS_ACCOUNT
 from tests.cluster.harness import ROOT, http_get
 from tests.support.enforcing import ROOT_KEY
 from tests.support.waiting import wait_until
@@ -154,7 +155,7 @@ def application(environ, start_response):
 @pytest.fixture
 def variables(enforcing, table):
     target = f"{enforcing.grpc} {table} {ROOT_KEY.access_key} {ROOT_KEY.secret_key}"
-    return {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "TARGET": target}
+    return {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "TARGET": target, **NO_AWS_ACCOUNT}
 
 
 def run(python, code, variables):

@@ -15,7 +15,7 @@ from unittest import mock
 import grpc
 
 from cli import main as cli
-from cli.connecting import connection
+from cli.connecting import connection, flags
 from cli.operating import wholeness
 from runtime.process.channels import LONG_CALLS
 from tests.simulation.clusters.network import SimChannel
@@ -78,7 +78,7 @@ class Terminal(Process):
             mock.patch.object(wholeness, "wait_until_whole", wait),
             mock.patch.object(cli, "build_parser", _parser),
             mock.patch.object(connection, "_open_channel", return_value=nullcontext(self)),
-            mock.patch.object(connection, "find_key", return_value=(None, "")),
+            mock.patch.object(flags, "find_key", return_value=(None, "")),
             mock.patch("time.sleep", self._sleep),
             redirect_stdout(out),
             redirect_stderr(errors),

@@ -2,7 +2,6 @@
 
 import io
 import json
-import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -38,8 +37,6 @@ def admin(monkeypatch):
     server, service = grpc.server(ThreadPoolExecutor(1)), Admin()
     admin_pb2_grpc.add_AdminServiceServicer_to_server(service, server)
     service.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-    for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_"))]:
-        monkeypatch.delenv(name)
     monkeypatch.setenv("QUORATE_ADMIN", service.address)
     server.start()
     yield service
