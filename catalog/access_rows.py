@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from catalog.row_kinds import RowKind, StoredItem
-from catalog.table_items import Item, integer, number, text
+from catalog.item_layouts import Layout, StoredItem, always, as_text, row_version, text
+from catalog.row_kinds import RowKind
 
 CLUSTER: Final = "cluster"
 """The sort key of both rows."""
@@ -72,35 +72,15 @@ class KeyringRow:
 
 
 def _parse_mode(item: StoredItem) -> AuthModeRow:
-    return AuthModeRow(AuthMode(item["mode"]["S"]), integer(item, "version"))
+    return AuthModeRow(AuthMode(item["mode"]["S"]), row_version(item))
 
 
-def _keyring_attributes(row: KeyringRow) -> Item:
-    return {
-        "master_key_id": text(row.master_key_id),
-        "wrapped": text(b64encode(row.wrapped).decode()),
-        "oldest": number(row.oldest),
-        "active": number(row.active),
-        "newest": number(row.newest),
-        "activated_at_ms": number(row.activated_at_ms),
-        "ends_sessions": {"BOOL": row.ends_sessions},
-        "waits_for": text(row.waits_for),
-    }
-
-
-def _parse_keyring(item: StoredItem) -> KeyringRow:
-    return KeyringRow(
-        master_key_id=item["master_key_id"]["S"],
-        wrapped=b64decode(item["wrapped"]["S"]),
-        oldest=integer(item, "oldest"),
-        active=integer(item, "active"),
-        newest=integer(item, "newest"),
-        activated_at_ms=integer(item, "activated_at_ms"),
-        ends_sessions=item["ends_sessions"]["BOOL"],
-        waits_for=item["waits_for"]["S"],
-        version=integer(item, "version"),
-    )
-
+_KEYRING: Final = Layout(
+    KeyringRow,
+    always("master_key_id wrapped oldest active newest activated_at_ms ends_sessions waits_for"),
+    wrapped=as_text(lambda data: b64encode(data).decode(), b64decode),
+    version=row_version,
+)
 
 AUTH_MODE_ROWS: Final = RowKind(
     "auth_mode",
@@ -111,5 +91,5 @@ AUTH_MODE_ROWS: Final = RowKind(
     stand_in=lambda _, version: AuthModeRow(AuthMode.ENFORCE, version),
 )
 KEYRING_ROWS: Final = RowKind(
-    "keyring", KeyringRow, lambda _: CLUSTER, _keyring_attributes, _parse_keyring
+    "keyring", KeyringRow, lambda _: CLUSTER, _KEYRING.attributes, _KEYRING.parse
 )

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from catalog.row_kinds import RowKind, StoredItem
-from catalog.table_items import Item, integer, number, text
+from catalog.item_layouts import Layout, always, row_version
+from catalog.row_kinds import RowKind
 from catalog.tables.table_descriptions import TableDescription
 
 ALL_KEYS: Final = "ACCESSED_AND_THROTTLED_KEYS"
@@ -114,30 +114,13 @@ def insight_row_name(table_id: int, index: int) -> str:
     return f"{table_id:020d}#{index:05d}"
 
 
-def _attributes(row: InsightRow) -> Item:
-    return {
-        "table_name": text(row.table_name),
-        "index_name": text(row.index_name),
-        "has_sort_key": {"BOOL": row.has_sort_key},
-        "mode": text(row.mode),
-        "enabled_ms": number(row.enabled_ms),
-        "updated_ms": number(row.updated_ms),
-    }
-
-
-def _parse(item: StoredItem) -> InsightRow:
-    table_id, _, index = item["sk"]["S"].partition("#")
-    return InsightRow(
-        int(table_id),
-        int(index),
-        item["table_name"]["S"],
-        item["index_name"]["S"],
-        item["has_sort_key"]["BOOL"],
-        item["mode"]["S"],
-        integer(item, "enabled_ms"),
-        integer(item, "updated_ms"),
-        integer(item, "version"),
-    )
-
-
-INSIGHTS_ROWS: Final = RowKind("insights", InsightRow, lambda row: row.name, _attributes, _parse)
+_LAYOUT: Final = Layout(
+    InsightRow,
+    always("table_name index_name has_sort_key mode enabled_ms updated_ms"),
+    table_id=lambda item: int(item["sk"]["S"].partition("#")[0]),
+    index=lambda item: int(item["sk"]["S"].partition("#")[2]),
+    version=row_version,
+)
+INSIGHTS_ROWS: Final = RowKind(
+    "insights", InsightRow, lambda row: row.name, _LAYOUT.attributes, _LAYOUT.parse
+)

@@ -7,8 +7,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from catalog.row_kinds import RowKind, RowT, StoredItem
-from catalog.table_items import number, parse_table, table_attributes, text
+from catalog.item_layouts import as_json, number
+from catalog.row_kinds import RowKind, RowT
+from catalog.table_items import TABLE
 from catalog.tables.table_descriptions import TableDescription
 
 
@@ -16,29 +17,23 @@ def json_row_kind(
     name: str, row_type: type[RowT], sort_key: Callable[[RowT], str]
 ) -> RowKind[RowT]:
     """Return the kind of row for a frozen dataclass. The arguments are those of `RowKind`."""
-
-    def parse(item: StoredItem) -> RowT:
-        try:
-            return msgspec.json.decode(item["body"]["S"], type=row_type)
-        except msgspec.MsgspecError as error:
-            raise ValueError(str(error)) from error
-
+    body = as_json(row_type)
     return RowKind(
         name,
         row_type,
         sort_key,
-        lambda row: {"body": text(msgspec.json.encode(row).decode())},
-        parse,
+        lambda row: {"body": body.write(row)},
+        lambda item: body.read(item["body"]),
     )
 
 
 def table_text(table: TableDescription) -> str:
     """A table's description as a text that other rows and archives can keep: the JSON of its row's item."""
     return msgspec.json.encode(
-        {**table_attributes(table), "version": number(table.version)}
+        {**TABLE.attributes(table), "version": number(table.version)}
     ).decode()
 
 
 def table_of_text(stored: str) -> TableDescription:
     """The description in a text of `table_text`."""
-    return parse_table(msgspec.json.decode(stored))
+    return TABLE.parse(msgspec.json.decode(stored))

@@ -1,7 +1,7 @@
 """How a kind of catalog row describes itself.
 
 To add a kind, write one module with a frozen dataclass that has a `version`, and pass that to
-`json_rows.json_row_kind` (`dax/rows.py` is an example). Write a `RowKind` by hand only if a write must put a
+`json_rows.json_row_kind` (`dax/rows.py` is an example). Use an `item_layouts.Layout` only if a write must put a
 condition on another attribute than `version`. Then list the kind in `stored_rows.ROW_KINDS`, and say in `fates.py`
 what becomes of it in a backup, a restore, a recovery and a rotation.
 `CatalogView.rows` and `CatalogClient.fetch`, `fetch_all` and `watch` take the dataclass.
@@ -10,13 +10,11 @@ A process never replaces a row in its copy by one with a lower version. If a nam
 start the new row above every version of the old one, for example at `CatalogClient.first_version`.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Generic, Protocol, TypeVar
 
-from catalog.table_items import Item
-
-StoredItem: TypeAlias = Mapping[str, Mapping[str, Any]]
+from catalog.item_layouts import Item, StoredItem
 
 
 class Row(Protocol):

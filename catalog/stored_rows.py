@@ -17,11 +17,12 @@ from catalog.erasures.rows import ERASURE_ROWS, PROGRESS_ROWS
 from catalog.erasures.strong_tables import RECEIPT_ROWS
 from catalog.identities.rows import IDENTITY_ROWS
 from catalog.insight_rows import INSIGHTS_ROWS
+from catalog.item_layouts import Item, StoredItem, integer, number
 from catalog.kms.encryption_rows import ENCRYPTION_ROWS
 from catalog.kms.rows import KMS_ROWS
 from catalog.quotas.rows import QUOTA_ROWS
 from catalog.resource_policies.rows import POLICY_ROWS
-from catalog.row_kinds import Row, RowKind, RowT, StoredItem
+from catalog.row_kinds import Row, RowKind, RowT
 from catalog.rows import (
     FORMAT,
     JOB_ROWS,
@@ -37,7 +38,6 @@ from catalog.rows import (
     catalog_range,
 )
 from catalog.scaling.rows import SCALING_ROWS
-from catalog.table_items import Item, integer, number
 from catalog.triggers.rows import TRIGGER_ROWS
 from catalog.triggers.version_rows import VERSION_ROWS
 

@@ -12,8 +12,8 @@ from typing import ClassVar, Final, TypeVar
 import msgspec
 from msgspec import field
 
-from catalog.row_kinds import RowKind, StoredItem
-from catalog.table_items import text
+from catalog.item_layouts import StoredItem, as_json
+from catalog.row_kinds import RowKind
 
 ROOT_ID: Final = ""
 """The `user_id` of the root user's access keys."""
@@ -198,11 +198,10 @@ EntityT = TypeVar("EntityT", bound=Entity)
 def _row_kind(
     row_type: type[IdentityRow], stand_in: Callable[[str, int], IdentityRow] | None = None
 ) -> RowKind[IdentityRow]:
+    body = as_json(row_type)
+
     def parse(item: StoredItem) -> IdentityRow:
-        try:
-            row = msgspec.json.decode(item["body"]["S"], type=row_type)
-        except msgspec.DecodeError as error:
-            raise ValueError(error) from error
+        row: IdentityRow = body.read(item["body"])
         if (row.id, str(row.version)) != (item["sk"]["S"], item["version"]["N"]):
             raise ValueError("the body belongs to another row")
         return row
@@ -211,7 +210,7 @@ def _row_kind(
         f"iam-{row_type.kind}",
         row_type,
         sort_key=lambda row: row.id,
-        attributes=lambda row: {"body": text(msgspec.json.encode(row).decode())},
+        attributes=lambda row: {"body": body.write(row)},
         parse=parse,
         grants_access=stand_in is None,
         stand_in=stand_in,

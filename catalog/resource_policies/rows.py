@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from catalog.row_kinds import RowKind, StoredItem
-from catalog.table_items import Item, integer, number, text
+from catalog.item_layouts import TEXT, Layout, always, map_of, row_version
+from catalog.row_kinds import RowKind
 from datamodel.policies.documents import MalformedPolicy, Policy, PolicyKind, parse_policy
 
 _DENY_ALL: Final = '{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}'
@@ -54,26 +54,14 @@ def policy_row_name(table_id: int, stream_label: str = "") -> str:
     return f"{table_id}#{stream_label}"
 
 
-def _attributes(row: ResourcePolicyRow) -> Item:
-    return {
-        "table_name": text(row.table_name),
-        "document": text(row.document),
-        "bindings": {"M": {arn: text(unique_id) for arn, unique_id in row.bindings}},
-        "revision": number(row.revision),
-    }
-
-
-def _parse(item: StoredItem) -> ResourcePolicyRow:
-    table_id, _, stream_label = item["sk"]["S"].partition("#")
-    return ResourcePolicyRow(
-        int(table_id),
-        item["table_name"]["S"],
-        stream_label,
-        item["document"]["S"],
-        tuple(sorted((arn, value["S"]) for arn, value in item["bindings"]["M"].items())),
-        integer(item, "revision"),
-        integer(item, "version"),
-    )
+_LAYOUT: Final = Layout(
+    ResourcePolicyRow,
+    always("table_name document bindings revision"),
+    bindings=map_of(TEXT),
+    table_id=lambda item: int(item["sk"]["S"].partition("#")[0]),
+    stream_label=lambda item: item["sk"]["S"].partition("#")[2],
+    version=row_version,
+)
 
 
 def _stand_in(name: str, version: int) -> ResourcePolicyRow:
@@ -87,7 +75,7 @@ POLICY_ROWS: Final = RowKind(
     "policy",
     ResourcePolicyRow,
     sort_key=lambda row: policy_row_name(row.table_id, row.stream_label),
-    attributes=_attributes,
-    parse=_parse,
+    attributes=_LAYOUT.attributes,
+    parse=_LAYOUT.parse,
     stand_in=_stand_in,
 )

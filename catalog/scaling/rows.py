@@ -10,10 +10,10 @@ from typing import Final
 
 import msgspec
 
+from catalog.item_layouts import integer, text
 from catalog.row_kinds import RowKind
 from catalog.scaling.activities import Activities
 from catalog.scaling.targets import Place, ScalableTarget
-from catalog.table_items import integer, text
 
 TARGETS: Final = "target#"
 ACTIVITIES: Final = "activities#"

@@ -3,7 +3,8 @@
 import logging
 from collections.abc import Iterable
 
-from catalog.row_kinds import Row, StoredItem
+from catalog.item_layouts import StoredItem
+from catalog.row_kinds import Row
 from catalog.rows import BadRow, NewerRow
 from catalog.stored_rows import parse_row, stand_in_for
 

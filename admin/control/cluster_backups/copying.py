@@ -24,9 +24,9 @@ from catalog.cluster_backups.rows import ClusterBackupRow
 from catalog.cluster_backups.settings import attachments_of
 from catalog.cluster_backups.strong_tables import has_own_items, is_kept_replica, why_without_items
 from catalog.fates import FATES, InBackup
+from catalog.item_layouts import StoredItem
 from catalog.json_rows import table_text
 from catalog.kms.rows import master_key_ids
-from catalog.row_kinds import StoredItem
 from catalog.rows import CATALOG_GROUP, BadRow, TableRow, catalog_key, catalog_range
 from catalog.stored_rows import kind_of, parse_row
 from catalog.tables.system_tables import users_tables

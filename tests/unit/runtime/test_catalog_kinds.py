@@ -10,11 +10,11 @@ import pytest
 
 import datamodel
 from catalog import stored_rows
+from catalog.item_layouts import integer, text
 from catalog.job_kinds import JOB_KINDS, JobKind
 from catalog.row_kinds import RowKind
 from catalog.rows import SettingRow
 from catalog.stored_rows import ROW_KINDS, row_item
-from catalog.table_items import integer, text
 from runtime.cluster.catalog import CatalogClient, insert
 from tests.unit.catalog_fakes import FakeCluster
 
