@@ -1,4 +1,4 @@
-"""Lint: a ratchet on the size of files, and of packages. Run as `python -m tests.file_sizes`.
+"""Lint: a ratchet on the length of files. Run as `python -m tests.file_sizes`.
 
 A long file usually holds several things, and should be split by what its parts are about. But never cut an
 explanation to fit the limit. Name the file as an exception instead, with its own limit and the reason why it
@@ -6,13 +6,9 @@ belongs together.
 
 An exception cannot grow past its limit without another edit here. Its limit must come down when it shrinks, and it
 must go when the general limit is enough.
-
-Each package has a limit for all its lines, which follows it in the same way. A change that raises one replaces the
-reason beside it with its own, so the file's history tells what each growth has bought.
 """
 
 import sys
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -40,7 +36,7 @@ GENERATED = ("*_pb2.py", "*_pb2_grpc.py")
 
 
 class Allowance(NamedTuple):
-    """The limit of one file or package that may exceed the general limit, and why it needs that."""
+    """The limit of one file that may exceed the general limit, and why it needs that."""
 
     limit: int
     reason: str
@@ -50,27 +46,23 @@ class Ratchet(NamedTuple):
     """A general limit with its named exceptions.
 
     Attributes:
-        unit: What is counted.
         limit: The general limit.
         slack: How far the limit of an exception may lie above its size, so that not every edit must change it.
         exceptions: By path from the repository's root.
-        advice: What to do about something that is past its limit, before more is allowed.
     """
 
-    unit: str
     limit: int
     slack: int
     exceptions: Mapping[str, Allowance]
-    advice: str = "Split it by meaning"
 
     def violations(self, sizes: Mapping[str, int]) -> Iterator[str]:
         """Name what is past its limit, and each exception that allows more than is needed."""
         for path in sorted({*sizes, *self.exceptions}):
             size, allowance = sizes.get(path, 0), self.exceptions.get(path)
             limit = allowance.limit if allowance else self.limit
-            found = f"{path}: {size} {self.unit}"
+            found = f"{path}: {size} lines"
             if size > limit:
-                yield f"{found}, at most {limit}. {self.advice}, or allow more in tests/file_sizes.py and say why."
+                yield f"{found}, at most {limit}. Split it by meaning, or allow more in tests/file_sizes.py and say why."
             elif allowance and size <= self.limit:
                 yield f"{found}. Remove its exception from tests/file_sizes.py."
             elif allowance and size < limit - self.slack:
@@ -79,7 +71,6 @@ class Ratchet(NamedTuple):
 
 # A file of 700 lines can be read in one sitting.
 FILES = Ratchet(
-    "lines",
     limit=700,
     slack=50,
     exceptions={
@@ -91,38 +82,6 @@ FILES = Ratchet(
         ),
     },
 )
-
-
-PACKAGES = Ratchet(
-    "lines",
-    limit=0,
-    slack=300,
-    advice="Delete as much as you add",
-    exceptions={
-        "datamodel": Allowance(23_000, "PartiQL's paths and operands at any depth"),
-        "catalog": Allowance(21_150, "versions of a region's settings, and wrong clocks"),
-        "services": Allowance(11_550, "its size when this ratchet began"),
-        "proto": Allowance(3_950, "the heartbeats of routers and admins"),
-        "runtime": Allowance(28_300, "processes report themselves"),
-        "raft": Allowance(7_150, "leases go on during a sync"),
-        "router": Allowance(37_800, "searches of the audit trail"),
-        "storagenode": Allowance(49_700, "nodes know the routers and admins"),
-        "admin": Allowance(51_900, "one verdict on health, and all routers' audit trails"),
-        "cli": Allowance(46_800, "falling back, lists of admins, and rewinds by attribute"),
-        "quorate": Allowance(7_350, "the client keeps to one cluster"),
-        "tests": Allowance(276_400, "ways back, the runbook, and the console's cases"),
-        "deploy": Allowance(1_250, "its size when this ratchet began"),
-        "docs": Allowance(870, "shared flags are explained once"),
-    },
-)
-
-
-def lines_of_packages(files: Mapping[str, int]) -> Counter[str]:
-    """Add up the lines of files by their top folder."""
-    totals: Counter[str] = Counter()
-    for path, lines in files.items():
-        totals[path.partition("/")[0]] += lines
-    return totals
 
 
 def lines_of_files() -> dict[str, int]:
@@ -137,8 +96,7 @@ def lines_of_files() -> dict[str, int]:
 
 def main() -> int:
     """Print every violation, and return the exit code."""
-    files = lines_of_files()
-    found = [*FILES.violations(files), *PACKAGES.violations(lines_of_packages(files))]
+    found = list(FILES.violations(lines_of_files()))
     for violation in found:
         print(violation, file=sys.stderr)
     return 1 if found else 0

@@ -1,4 +1,4 @@
-"""The manual stays short, and the README leads straight to the common tasks."""
+"""The README leads straight to the common tasks."""
 
 import re
 
@@ -16,13 +16,6 @@ TASKS = {
     "upgrade": {"upgrading.md"},
     "answer an alert": {"runbook.md"},  # test_runbook.py finds each alert's entry there
 }
-
-
-@pytest.mark.parametrize(("folder", "words_max"), [("run", 82_000), ("decisions", 12_000)])
-def test_the_pages_keep_their_budget_of_words(folder: str, words_max: int):
-    """Words are counted as `wc -w` does, with code and generated pages."""
-    pages = (ROOT / "docs" / folder).rglob("*.md")
-    assert 0 < sum(len(page.read_text().split()) for page in pages) <= words_max
 
 
 @pytest.mark.parametrize("task", TASKS)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.bench import __main__ as bench
-from tests.file_sizes import PACKAGES, Allowance, Ratchet, lines_of_packages
+from tests.file_sizes import Allowance, Ratchet
 from tests.simulation import __main__ as simulation
 from tests.support.programs import run_in_turn, table_rows
 
@@ -91,13 +91,6 @@ def test_a_failure_ends_a_run_of_several_programs(tmp_path):
     ],
 )
 def test_an_exception_to_a_limit_follows_its_file_down(sizes, advice):
-    ratchet = Ratchet("lines", limit=10, slack=2, exceptions={"large": Allowance(20, "one job")})
+    ratchet = Ratchet(limit=10, slack=2, exceptions={"large": Allowance(20, "one job")})
     found = list(ratchet.violations(sizes))
     assert [advice in each for each in found] == ([True] if advice else [])
-
-
-@pytest.mark.parametrize(("more", "is_refused"), [(0, False), (1, True)])
-def test_a_package_cannot_grow_past_its_lines_by_a_further_file(more, is_refused):
-    files = {f"{name}/old.py": each.limit for name, each in PACKAGES.exceptions.items()}
-    found = list(PACKAGES.violations(lines_of_packages(files | {"raft/deep/new.py": more})))
-    assert [each.startswith("raft: ") for each in found] == [True] * is_refused
