@@ -53,7 +53,8 @@ class JsonPipeline(MessagePipeline):
     name = "json-pipeline"
     shows_empty_lists = True
 
-    def can_send(self, operation: str, body: str) -> bool:
+    @staticmethod
+    def can_send(operation: str, body: str) -> bool:
         return operation in IMPLEMENTED_OPERATIONS and body.encode(errors="ignore").decode() == body
 
     def send(self, operation: str, body: str) -> Outcome:
@@ -113,7 +114,8 @@ class ClientTransport:
         self._client = _ClientWithoutRepeats(address)
         self.close = self._client.close
 
-    def can_send(self, operation: str, body: str) -> bool:
+    @staticmethod
+    def can_send(operation: str, body: str) -> bool:
         """Whether plain values say the same as the JSON."""
         with suppress(
             ValueError, TypeError, KeyError, AttributeError, ArithmeticError, RecursionError

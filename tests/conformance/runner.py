@@ -94,14 +94,7 @@ def run_case(
         elsewhere: To the other region.
     """
     placeholders = placeholders_of(case, surroundings, key)
-    if transport.name != "http" and case.http_only:
-        return Result(case, skipped=True)
-    bodies = [(step, body_of(step, case, placeholders)) for step in case.steps]
-    if not all(
-        step.operation in (*_WAITS, WAIT_AVAILABLE, KEEP)
-        or transport.can_send(step.operation, body)
-        for step, body in bodies
-    ):
+    if not can_be_said(case, transport, placeholders):
         return Result(case, skipped=True)
     last: dict[str, Any] = {}
     for step in case.steps:
@@ -135,6 +128,17 @@ def _at(answer: Any, path: str) -> str:
         except (KeyError, IndexError, ValueError):
             return ""
     return str(answer)
+
+
+def can_be_said(case: Case, transport: Transport, placeholders: dict[str, str]) -> bool:
+    """Whether a transport can send each request of a case without changing it."""
+    if transport.name != "http" and case.http_only:
+        return False
+    return all(
+        step.operation in (*_WAITS, WAIT_AVAILABLE, KEEP)
+        or transport.can_send(step.operation, body_of(step, case, placeholders))
+        for step in case.steps
+    )
 
 
 def placeholders_of(case: Case, surroundings: Surroundings, key: str) -> dict[str, str]:

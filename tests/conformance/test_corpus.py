@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.runner import Result, Surroundings, run_case
+from tests.conformance.pipelines import OVER_GRPC
+from tests.conformance.runner import Result, Surroundings, can_be_said, placeholders_of, run_case
 from tests.conformance.transcripts import read_transcript
 from tests.conformance.transports import Transport
 
@@ -26,12 +27,42 @@ CORPUS = sorted(  # (the others have clusters and tests of their own)
 _keys = itertools.count()
 
 
+def pairs(*transport_names: str) -> list:
+    """Pair each transcript with each of these transports over which one of its cases can be said."""
+    return [
+        pytest.param(path, name, id=f"{path.parent.name}/{path.stem}-{name}")
+        for path in CORPUS
+        for cases in [read_transcript(path).cases]
+        for name in transport_names
+        if name == "http"
+        or any(
+            can_be_said(
+                case, OVER_GRPC[name], placeholders_of(case, Surroundings("t-"), "k0000000")
+            )
+            for case in cases
+        )
+    ]
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Read the corpus only if this file's tests are collected, and not for others that import it."""
+    names = {
+        test_transcript: ("http", "grpc", "client"),
+        test_transcript_in_a_bare_pipeline: ("pipeline", "json-pipeline"),
+    }
+    if metafunc.function in names:
+        metafunc.parametrize(("path", "transport_name"), pairs(*names[metafunc.function]))
+
+
 def test_the_corpus_is_where_it_should_be() -> None:
     assert len(CORPUS) > 30
 
 
-@pytest.mark.parametrize("transport_name", ["http", "grpc", "client"])
-@pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
+@pytest.mark.parametrize("transport_name", OVER_GRPC)
+def test_most_transcripts_can_be_said_over_every_transport(transport_name: str) -> None:
+    assert len(pairs(transport_name)) > 0.75 * len(CORPUS)
+
+
 def test_transcript(
     path: Path,
     transport_name: str,
@@ -44,13 +75,10 @@ def test_transcript(
     failures = [text for result in results if (text := verdict(result))]
     ran = sum(not result.skipped for result in results)
     print(f"{path.parent.name}/{path.stem}: {ran} of {len(results)} cases over {transport_name}")
-    if not ran:
-        pytest.skip(f"nothing here can be said over {transport_name}")
+    assert ran
     assert not failures, f"{len(failures)} of {ran} cases differ\n\n" + "\n\n".join(failures)
 
 
-@pytest.mark.parametrize("transport_name", ["pipeline", "json-pipeline"])
-@pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_transcript_in_a_bare_pipeline(path, transport_name, transports, surroundings) -> None:
     test_transcript(path, transport_name, transports, surroundings)
 

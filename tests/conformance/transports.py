@@ -182,7 +182,8 @@ class GrpcTransport:
         self._channel = grpc.insecure_channel(address, options=[size])
         self._stub = dynamodb_pb2_grpc.DynamoDBStub(self._channel)
 
-    def can_send(self, operation: str, body: str) -> bool:
+    @staticmethod
+    def can_send(operation: str, body: str) -> bool:
         """Whether the message says the same as the JSON."""
         request_type = getattr(dynamodb_pb2, f"{operation}Request", None)
         if request_type is None:

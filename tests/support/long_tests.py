@@ -7,8 +7,8 @@ LONG_TESTS = {
     "tests/local/triggers/runtimes/test_node.py::test_awss_clients_with_their_compiled_part": (
         "compiles curl and AWS's runtime client for Node"
     ),
-    "tests/cluster/encryption/test_key_services.py::test_long_outages": (
-        "keeps a key service away for a minute, then lets it flap for ten"
+    "tests/cluster/encryption/test_key_services.py::test_a_key_service_that_flaps_for_ten_minutes": (
+        "takes ten minutes; another test lets it flap for ten seconds"
     ),
     "tests/browser/test_real_clusters.py::test_many_tables_and_partitions": (
         "creates 10,000 partitions on a real cluster to time the console"

@@ -1,6 +1,7 @@
 """The only tests that a green run may have left out, each with its reason.
 
 As a pytest plugin, this module fails every other skip and expected failure, and deselects the long tests.
+`.ci/release` counts no skip as a pass, not even one that is listed here.
 `python -m tests.support.not_run` prints the long tests.
 """
 
@@ -22,14 +23,6 @@ class AllowedSkip(NamedTuple):
 
 
 ALLOWED_SKIPS = (
-    *(
-        AllowedSkip(
-            f"tests/conformance/test_corpus.py::test_transcript*-{transport}]",
-            f"nothing here can be said over {transport}",
-            "Every case of the transcript needs HTTP, over which the same test runs it.",
-        )
-        for transport in ("grpc", "client", "pipeline", "json-pipeline")
-    ),
     AllowedSkip(
         "tests/unit/datamodel/files/test_reading.py::*",
         "amazon.ion has no wheel for this Python",

@@ -122,7 +122,7 @@ def test_an_expired_token_stops_nobody_even_if_every_process_restarts_in_turn(tm
         wait_until(lambda: not encryption_of(cluster)["troubles"], 60, "the new token is used", 0.3)
 
 
-@pytest.mark.parametrize("seconds", [1])
+@pytest.mark.parametrize("seconds", [60])
 def test_a_cold_start_while_the_key_service_is_away(tmp_path, vault, seconds):
     with running_cluster(tmp_path / "data", *vault.flags, "--no-restart") as cluster:
         create(cluster.client(), "orders", under(vault.new_key()))
@@ -172,6 +172,5 @@ def test_load_does_not_notice_a_flapping_key_service(tmp_path, vault, seconds):
 
 
 @pytest.mark.timeout(1200)
-def test_long_outages(tmp_path, vault):
-    test_a_cold_start_while_the_key_service_is_away(tmp_path / "cold", vault, 60)
-    test_load_does_not_notice_a_flapping_key_service(tmp_path / "flapping", vault, 600)
+def test_a_key_service_that_flaps_for_ten_minutes(tmp_path, vault):
+    test_load_does_not_notice_a_flapping_key_service(tmp_path, vault, 600)

@@ -28,11 +28,11 @@ def test_xfail(): assert False
 @pytest.mark.parametrize("case", [])
 def test_no_cases(case): pass
 """
-CORPUS = """
+LISTED = """
 import pytest
 
-@pytest.mark.parametrize("name", ["a-grpc", "a-http"])
-def test_transcript(name): pytest.skip("nothing here can be said over grpc")
+@pytest.mark.parametrize("reason", ["amazon.ion has no wheel for this Python", "other"], ids=["a", "b"])
+def test_ion(reason): pytest.skip(reason)
 """
 
 
@@ -77,7 +77,7 @@ def test_a_skip_that_is_not_listed_fails(tmp_path, arguments):
     files = {
         "test_skips.py": SKIPS,
         "test_module.py": "import pytest\npytest.skip('no', allow_module_level=True)",
-        "tests/conformance/test_corpus.py": CORPUS,
+        "tests/unit/datamodel/files/test_reading.py": LISTED,
     }
     assert run(tmp_path, files, "--continue-on-collection-errors", *arguments) == (
         pytest.ExitCode.TESTS_FAILED,
@@ -89,7 +89,7 @@ def test_a_skip_that_is_not_listed_fails(tmp_path, arguments):
             "test_xfail": "FAILED",
             "test_no_cases[NOTSET]": "ERROR",
             "test_module.py": "ERROR",
-            "test_transcript[a-http]": "FAILED",
+            "test_ion[b]": "FAILED",
         },
     )
 
