@@ -82,7 +82,7 @@ test: $(if $(strip $(PYTEST_ARGS)),$(GENERATED),$(TESTABLE)) ## run the quick te
 # Many slow tests wait for clusters, so three at a time fill two cores.
 test-part test-slow: JOBS = 3
 
-# Run the tests of one part of .ci/run or .ci/release (tests/gates/selection.py); PART=NAME
+# Run all tests of one part of the gates (tests/gates/selection.py), without the record of passes; PART=NAME
 test-part: $(GENERATED) $(WITH_SQL)
 	@$(BIN)/python -m pytest -q $(WORKERS) --durations=20 --part=$(PART) $(PYTEST_ARGS)
 

@@ -62,7 +62,7 @@ class Ratchet(NamedTuple):
             limit = allowance.limit if allowance else self.limit
             found = f"{path}: {size} lines"
             if size > limit:
-                yield f"{found}, at most {limit}. Split it by meaning, or allow more in tests/file_sizes.py and say why."
+                yield f"{found}, at most {limit}. Split it by meaning, or say why not in tests/file_sizes.py."
             elif allowance and size <= self.limit:
                 yield f"{found}. Remove its exception from tests/file_sizes.py."
             elif allowance and size < limit - self.slack:

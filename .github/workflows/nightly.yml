@@ -1,4 +1,4 @@
-# All parts of .ci/release, every night and for each release (docs/understand/releases.md).
+# The gate of .ci/release, every night and for each release (docs/understand/releases.md).
 name: Nightly
 on:
   schedule:
@@ -14,14 +14,11 @@ jobs:
       fail-fast: false
       matrix:
         parts:
-          - cluster timed faults damage
-          - backups commands scenes
-          - programs deploy upgrade
-          - simulation planted planted-operator planted-regions
-          - many-tables long chaos
-          - pythons packages
-          # These add up what they reach in a file, so they share a machine.
-          - seeds-1 seeds-2 seeds-3 seeds-4 seeds-5
+          - damage faults upgrade
+          - backups cluster timed
+          - commands programs deploy long
+          - scenes simulation planted
+          - seeds chaos packages
     uses: ./.github/workflows/ci.yml
     with:
       command: .ci/release ${{ matrix.parts }}

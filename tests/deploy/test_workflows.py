@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from quorate import __version__
-from tests.gates.parts import PARTS
+from tests.gates.parts import GATE
 from tests.packaging.requirements import PYTHONS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -97,7 +97,7 @@ def test_wheel_is_tried_on_every_python_that_the_project_allows():
 def test_nights_and_releases_run_every_part_of_the_release_gate():
     job = WORKFLOWS["nightly"]["jobs"]["parts"]
     assert job["with"]["command"] == ".ci/release ${{ matrix.parts }}"
-    assert sorted(" ".join(job["strategy"]["matrix"]["parts"]).split()) == sorted(PARTS)
+    assert sorted(" ".join(job["strategy"]["matrix"]["parts"]).split()) == sorted(GATE)
     assert RELEASE["nightly"]["uses"].endswith("/nightly.yml")
 
 

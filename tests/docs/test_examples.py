@@ -174,14 +174,6 @@ def test_the_quorate_commands_of_examples_and_their_flags_exist():
         assert used <= flags_of_command(arguments), (page, command)
 
 
-@pytest.mark.parametrize("place", [*RUN_BY_OTHERS, *NOT_RUN])
-def test_an_excepted_place_has_examples_and_its_tests_name_its_page(place: str):
-    name, _, anchor = place.partition("#")
-    assert sections_of(MANUAL / name)[anchor] if anchor else blocks_of(MANUAL / name)
-    for test in RUN_BY_OTHERS.get(place, ()):
-        assert name in (ROOT / "tests" / test).read_text(), test
-
-
 @pytest.mark.parametrize(
     ("name", "here", "elsewhere"),
     [

@@ -1,12 +1,10 @@
 """Which parts of `.ci/release` a change needs, by the files that it touches. Every change also needs `.ci/run`.
 
-A file counts for each area that it fits. Most files in `tests/` need none: `changed.py` follows their imports.
+A file counts for each area that it fits. Most files in `tests/` need none: `inputs.py` knows their users.
 """
 
 from fnmatch import fnmatchcase
 from typing import NamedTuple
-
-from tests.gates.parts import PARTS
 
 
 class Area(NamedTuple):
@@ -17,19 +15,16 @@ class Area(NamedTuple):
         paths: Shell patterns for the start of a path, separated by spaces.
         parts: Parts of `.ci/release`, separated likewise.
         by_hand: Commands that are printed and not run. They overlap the parts, or need more than this machine.
-        but: Patterns for files that do not belong, although they fit `paths`.
     """
 
     name: str
     paths: str
     parts: str = ""
     by_hand: tuple[str, ...] = ()
-    but: str = ""
 
     def holds(self, file: str) -> bool:
         """Whether a path from the repository's root belongs to this area."""
-        is_inside = any(fits(file, pattern) for pattern in self.paths.split())
-        return is_inside and not any(fits(file, pattern) for pattern in self.but.split())
+        return any(fits(file, pattern) for pattern in self.paths.split())
 
 
 def fits(file: str, pattern: str) -> bool:
@@ -39,7 +34,6 @@ def fits(file: str, pattern: str) -> bool:
     return fnmatchcase(file, f"{pattern}*")
 
 
-_SEEDS = " ".join(name for name in PARTS if name.startswith("seeds-"))
 _KUBERNETES = "make kubernetes KUBERNETES_ARGS='--context NAME{}'".format
 
 AREAS = (
@@ -48,7 +42,7 @@ AREAS = (
         "raft/ storagenode/ runtime/cluster/ runtime/clocks/ runtime/bulkheads/ runtime/time_bounds.py proto/wire/ "
         "router/dispatch.py router/turns.py router/*context.py router/admission/ router/items/ router/routing/ "
         "router/tables/ router/transactions/ admin/control/moves/ admin/control/splits/",
-        f"scenes simulation faults timed chaos {_SEEDS}",
+        "scenes simulation faults timed chaos seeds",
     ),
     Area(
         "the control plane, streams, and what processes share",
@@ -107,7 +101,7 @@ AREAS = (
         "cluster programs long",
         ("make watching",),
     ),
-    Area("the console", "*/console tests/browser/lint/", "programs many-tables", ("make console",)),
+    Area("the console", "*/console tests/browser/lint/", "programs", ("make console",)),
     Area(
         "DAX, the Python client, the manual's examples",
         "*/dax quorate/ README.md docs/run/ docs/examples/ tests/support/dax_client.cjs",
@@ -146,24 +140,12 @@ AREAS = (
         "packages and dependencies",
         "pyproject.toml setup.py quorate/ proto/generate deploy/install.py deploy/choose_python.py "
         "tests/packaging/",
-        "deploy packages pythons",
+        "deploy packages",
     ),
     Area("workflows and their scripts", ".github/ .ci/ Makefile", "deploy"),
     Area("the programs that tests need", ".ci/install-tools", "programs"),
     Area("faults for real clusters", "tests/chaos/ deploy/chaos/", "chaos"),
-    # `simulators.py` loads these by name, so imports do not show all their users.
-    Area(
-        "a simulator or its checkers",
-        "tests/simulation/",
-        "simulation planted planted-operator planted-regions",
-        but="tests/simulation/scenes/ tests/*/test_",
-    ),
-    Area(
-        "what tests load into processes",
-        "tests/support/thresholds/ tests/support/other_systems/",
-        "cluster simulation",
-    ),
-    Area("campaigns", "tests/simulation/campaigns/ tests/simulation/__main__.py", _SEEDS),
+    Area("the simulators' command", "tests/simulation/__main__.py", "seeds"),
     Area("the model", "tests/model/__main__.py", by_hand=("python -m tests.model --minutes 10",)),
     Area("the fuzzer", "tests/fuzz/", by_hand=("make fuzz",)),
     Area("the tools of others", "tests/clients/", by_hand=("make clients",)),

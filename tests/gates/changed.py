@@ -5,99 +5,54 @@ files. tests/gates/areas.py maps paths to parts. The exit code is 0 if all that 
 """
 
 import argparse
-import re
 import subprocess
 import sys
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from tests.gates.areas import AREAS, Area
-from tests.gates.parts import PARTS
+from tests.gates.inputs import Inputs, is_test
+from tests.gates.parts import GATE
 from tests.gates.selection import parts_of_file
+from tests.gates.tree import files_here, git_paths, read_inputs
 
 FILES_SHOWN = 3
 """So many files are named for one reason, and the others are counted."""
 
 
-def _is_test(file: str) -> bool:
-    return file.endswith(".py") and Path(file).name.startswith("test_")
-
-
-def _used_modules(text: str) -> Iterator[str]:
-    """Yield the modules of `tests` that a text imports, or names in a string as for `python -m`."""
-    for package, names in re.findall(r"from (tests[\w.]*) import (\([^)]*|.*)", text):
-        yield from (f"{package}.{name}" for name in re.findall(r"\w+", names))
-    for name in re.findall(r'(?:import |")(tests\.[\w.]+)', text):
-        yield f"{name}.__main__"
-
-
 class Suite:
-    """The Python files below `tests/`, given as texts by their paths, and which of them uses which."""
+    """The test files, with the parts that run them and the files below `tests/` that they use."""
 
-    def __init__(self, texts: Mapping[str, str]) -> None:
-        self._parts = {
-            file: parts_of_file(file, text.__contains__)
-            for file, text in texts.items()
-            if _is_test(file)
-        }
-        self._users: dict[str, set[str]] = defaultdict(set)
-        for file, text in texts.items():
-            # Python loads the packages above a module, and pytest the `conftest.py` of each folder above a test.
-            for module in {*_used_modules(text), file.removesuffix(".py")}:
-                path = module.replace(".", "/")
-                while path:
-                    self._users[f"{path}.py"].add(file)
-                    self._users[f"{path}/__init__.py"].add(file)
-                    if _is_test(file) and file.startswith(f"{path}/"):
-                        self._users[f"{path}/conftest.py"].add(file)
-                    path = path.rpartition("/")[0]
-
-    @classmethod
-    def read(cls, root: Path) -> "Suite":
-        paths = root.glob("tests/**/*.py")
-        return cls({path.relative_to(root).as_posix(): path.read_text("utf-8") for path in paths})
-
-    def tests_using(self, file: str) -> Iterator[str]:
-        """Yield the test files that load a file.
-
-        Data and scripts, which no test imports, count for all tests of the nearest folder that has any.
-        """
-        seen, waiting = {file}, [file]
-        while waiting:
-            each = waiting.pop()
-            if each in self._parts:
-                yield each
-            waiting += self._users[each] - seen
-            seen |= self._users[each]
-        if file.startswith("tests/") and not _is_test(file) and not any(map(_is_test, seen)):
-            for folder in list(Path(file).parents)[:-2]:
-                if tests := [test for test in self._parts if test.startswith(f"{folder}/")]:
-                    yield from tests
-                    return
+    def __init__(self, inputs: Inputs) -> None:
+        self._parts: dict[str, set[str]] = defaultdict(set)
+        for test, text in inputs.texts.items():
+            if is_test(test):
+                parts = parts_of_file(test, text.__contains__)
+                for file in inputs.of(test):
+                    self._parts[file] |= parts
+        for name, part in GATE.items():
+            for command in part.commands:
+                for file in inputs.of(command.program):
+                    self._parts[file].add(name)
 
     def parts_of(self, file: str) -> set[str]:
-        """Name the parts of both gates that have a test which uses a file."""
-        return {part for test in self.tests_using(file) for part in self._parts[test]}
+        """Name the parts of both gates in which something uses a file below `tests/`."""
+        return self._parts[file] if file.startswith("tests/") else set()
 
 
 def areas_of(file: str, suite: Suite) -> list[Area]:
     """Return the areas that a file fits, and one more if tests use it."""
     areas = [area for area in AREAS if area.holds(file)]
     if parts := suite.parts_of(file):
-        names = " ".join(name for name in PARTS if name in parts)
+        names = " ".join(name for name in GATE if name in parts)
         areas.append(Area("tests, or what they use", "", names))
     return areas
 
 
 def changed_files(base: str) -> list[str]:
     """Return the paths of the change. A renamed file counts under both names."""
-    commands = (
-        ["git", "diff", "-z", "--name-only", "--no-renames", "--merge-base", base, "--"],
-        ["git", "ls-files", "-z", "--others", "--exclude-standard"],
-    )
-    listed = "".join(subprocess.check_output(command, text=True) for command in commands)
-    return sorted(set(listed.split("\0")) - {""})
+    differing = git_paths("diff", "--name-only", "--no-renames", "--merge-base", base, "--")
+    return sorted(differing | git_paths("ls-files", "--others", "--exclude-standard"))
 
 
 def explain(files: list[str], suite: Suite) -> list[str]:
@@ -115,7 +70,7 @@ def explain(files: list[str], suite: Suite) -> list[str]:
         print(f"  parts: {area.parts or 'none'}")
         for command in area.by_hand:
             print(f"  by hand: {command}")
-    return [name for name in PARTS if any(name in area.parts.split() for area in reasons)]
+    return [name for name in GATE if any(name in area.parts.split() for area in reasons)]
 
 
 def main(argv: list[str]) -> int:
@@ -131,7 +86,7 @@ def main(argv: list[str]) -> int:
     if not files:
         print(f"nothing differs from {options.base}")
         return 0
-    parts = explain(files, Suite.read(Path()))
+    parts = explain(files, Suite(read_inputs(files_here())))
     command = f".ci/run && .ci/release {' '.join(parts)}" if parts else ".ci/run"
     print(f"\n{command}", flush=True)
     return 0 if options.list else subprocess.call(command, shell=True)

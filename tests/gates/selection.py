@@ -7,6 +7,7 @@ folder, name or marker sends it elsewhere.
 from collections.abc import Callable, Collection
 from fnmatch import fnmatchcase
 
+from tests.gates.parts import CAMPAIGN
 from tests.support.long_tests import LONG_TESTS
 
 QUICK = "quick"
@@ -16,35 +17,23 @@ CHANGE = "change"
 
 RULES = (
     (QUICK, ("smoke/", "unit/")),
-    # Only these depend on recorded seeds and digests, which are renewed for a release.
-    (
-        "planted-regions",
-        ("simulation/strong/*::test_a_planted_bug", "simulation/regions/*::test_a_planted_bug"),
-    ),
-    (
-        "planted-operator",
-        (
-            "simulation/operator/*::test_a_planted_bug",
-            "simulation/encryption/*::test_a_planted_bug",
-        ),
-    ),
+    *((name, part.tests) for name, part in CAMPAIGN.items() if part.tests),
     (
         "planted",
         (
             "simulation/*::test_a_planted_bug",
-            "simulation/raft/test_simulation.py::test_traces_are_those_of_other_machines",
             "model/test_planted_bugs.py",
             "local/permissions/test_planted_bugs.py",
         ),
     ),
     ("deploy", ("deploy/systemd/",)),
-    ("many-tables", ("browser/test_real_clusters.py::test_many_tables_and_partitions",)),
+    ("chaos", ("chaos/",)),
     ("long", tuple(name.removeprefix("tests/") for name in LONG_TESTS)),
     ("timed", ("@timed",)),
     ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
     ("damage", ("damage/test_passing_errors.py", "damage/test_manual.py")),
     ("damage", ("damage/test_held_syncs.py",)),
-    ("deploy", ("deploy/", "packaging/")),
+    ("deploy", ("deploy/", "packaging/", "gates/test_release.py")),
     (
         "programs",
         (

@@ -7,7 +7,6 @@ import argparse
 import os
 import secrets
 import sys
-from pathlib import Path
 
 from tests.simulation.campaigns.campaign import Campaign, load_simulators
 from tests.simulation.campaigns.effects import declared_effects
@@ -29,13 +28,9 @@ def main() -> int:
         "--only", nargs="+", choices=SIMULATORS, metavar="NAME", help="these simulators (all)"
     )
     parser.add_argument(
-        "--tally", type=Path, metavar="FILE", help="adds up what the parts of one campaign reach"
-    )
-    parser.add_argument(
-        "--total-minutes",
-        type=float,
-        default=0,
-        help="of all parts, after which everything must be reached (0)",
+        "--seeds-only",
+        action="store_true",
+        help="fail only if a seed does, since a short run cannot reach everything",
     )
     options = parser.parse_args()
     if options.jobs < 1:
@@ -44,11 +39,8 @@ def main() -> int:
     switch_probes_on()
     campaign = Campaign(load_simulators(options.only or SIMULATORS), options.first_seed)
     campaign.run(60 * options.minutes, options.jobs)
-    minutes = options.minutes
-    if options.tally:
-        minutes = campaign.add_to_tally(options.tally, minutes)
     declared = dict(declared_effects() + declared_probes())
-    return 0 if campaign.report(declared, is_whole=minutes >= options.total_minutes) else 1
+    return 0 if campaign.report(declared, is_whole=not options.seeds_only) else 1
 
 
 if __name__ == "__main__":

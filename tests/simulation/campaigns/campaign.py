@@ -1,7 +1,6 @@
 """Shares a campaign's CPU time among the simulators, runs each seed in its own process, and gives the verdict."""
 
 import gc
-import json
 import logging
 import multiprocessing
 import resource
@@ -116,19 +115,10 @@ class Campaign:
             )
             print(trace, self._failures[-1], sep="\n", flush=True)
 
-    def add_to_tally(self, file: Path, minutes: float) -> float:
-        """Count what earlier parts of a campaign have reached, and store the sum. Return all their minutes."""
-        if file.exists():
-            earlier = json.loads(file.read_text())
-            self._reached.update(earlier["reached"])
-            minutes += earlier["minutes"]
-        file.write_text(json.dumps({"minutes": minutes, "reached": self._reached}))
-        return minutes
-
     def report(self, declared: Mapping[str, Path], *, is_whole: bool = True) -> bool:
         """Print the verdict. Return whether every seed has passed, and all that is `declared` was reached.
 
-        Only a campaign that `is_whole` fails for what it has not reached, since further parts may still do so.
+        Only a campaign that `is_whole` fails for what it has not reached.
         """
         for name, runs in self._runs.items():
             print(f"{name:20} {runs:6} seeds {self._spent_s[name]:7.0f} s of CPU")
@@ -136,7 +126,7 @@ class Campaign:
         for name, runs in self._reached.most_common()[-RAREST:]:
             print(f"reached by {runs} seeds: {name}")
         for name in unreached:
-            verdict = "NEVER REACHED" if is_whole else "not reached yet:"
+            verdict = "NEVER REACHED" if is_whole else "not reached:"
             print(f"{verdict} {name} ({declared[name].relative_to(ROOT)})")
         print(*self._failures, sep="\n")
         print(

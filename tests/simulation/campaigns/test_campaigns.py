@@ -1,7 +1,6 @@
 """A campaign's verdict, and that probes and drawn limits cannot do nothing in silence."""
 
 import ast
-import re
 import subprocess
 import sys
 from collections import Counter
@@ -49,15 +48,10 @@ def test_the_command_counts_probes_and_effects_of_real_runs():
         assert {f"NEVER REACHED {name}" in done.stdout for name, _ in declared} == {True, False}
 
 
-def test_a_campaign_in_parts_must_reach_everything_by_the_end_of_its_last_part(tmp_path):
-    flags = ["--first-seed=1", "--jobs=1", f"--tally={tmp_path / 'tally'}", "--total-minutes=0.002"]
-    first, last = (
-        python("-m", __package__, "0.001", *flags, "--only", name) for name in ("raft", "blobs")
-    )
-    assert (first.returncode, last.returncode) == (0, 1), first.stderr + last.stderr
-    never = set(re.findall("NEVER REACHED (.*)", last.stdout))
-    assert never
-    assert never <= set(re.findall("not reached yet: (.*)", first.stdout))
+def test_a_short_campaign_does_not_fail_for_what_it_has_not_reached():
+    done = python("-m", __package__, "0", "--only", "raft", "--first-seed", "1", "--seeds-only")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "not reached: " in done.stdout
 
 
 def test_each_probe_has_a_sentence_of_its_own_and_stands_where_a_statement_can():
