@@ -138,7 +138,7 @@ kubernetes: $(GENERATED)
 damage: $(GENERATED)
 	@$(BIN)/python -m tests.damage $(DAMAGE_ARGS)
 
-upgrade: $(GENERATED) ## upgrade a cluster of 1.0.0rc2 under load; UPGRADE_ARGS=--help
+upgrade: $(GENERATED) ## upgrade a cluster of 1.0.0rc3 under load; UPGRADE_ARGS=--help
 	@$(BIN)/python -m tests.upgrade $(UPGRADE_ARGS)
 
 # Sessions for the AWS CLI, and an audit trail in a table, on a cluster with two routers
@@ -164,7 +164,7 @@ switch-on: $(GENERATED)
 	@$(BIN)/pytest -qs tests/upgrade/test_switching_on.py
 	@$(BIN)/python -m tests.unit.admin.access.world 0:500
 
-# Bring a plain cluster of 1.0.0rc2 to TLS under load, then rotate certificates and CA
+# Bring a plain cluster of 1.0.0rc3 to TLS under load, then rotate certificates and CA
 tls: $(GENERATED)
 	@$(BIN)/python -m tests.upgrade.tls
 

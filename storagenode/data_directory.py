@@ -16,7 +16,7 @@ failed       the error of the disk that ended the last process; the next start r
 crash        stacks of a process that crashed in native code; else empty (`crashes`)
 
 What a newer release has written is neither damaged nor ours to change: the node does not start on it. `node.json`
-is checked before all else. It gets the cluster version, and the name of the release that has written that, before
+is checked before all else. It gets the cluster version, and the name of the first release that knows it, before
 anything is written here that older releases cannot read.
 """
 
@@ -80,9 +80,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         cluster_id: Empty while no cluster is known.
         replaces_damaged: Whether damaged data of this node was set aside before: somewhere there is, or was, a
             cluster that it belongs to.
-        cluster_version: The one that the node has adopted. Unset while that is 1, since 1.0.0rc2 takes a member
-            that it does not know for a newer release's, and refuses the directory.
-        needs_release: The release that has set `cluster_version`, which an older one names when it refuses.
+        cluster_version: The one that the node has adopted. Unset on a new disk, and on one of 1.0.0rc2 or an
+            older release. Those refuse a directory that has this member.
+        needs_release: The first release that knows `cluster_version`, which an older one names when it refuses.
     """
 
     version: int = PLAIN_VERSION

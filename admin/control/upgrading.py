@@ -5,6 +5,8 @@ then does the catalog get it. So no process uses a new format while an older one
 
 Once one node has adopted the version there is no way back, and the rest waits for nothing. That also restores the
 setting in a catalog that was set back. A node that is down meanwhile adopts the version when it registers.
+
+A version below `OLDEST` waits for nothing either, because this admin writes the formats of that one in any case.
 """
 
 import asyncio
@@ -18,7 +20,7 @@ from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
 from admin.control.placing.drains import disks_of
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from catalog.cluster_version import NEWEST, SETTING, raised
+from catalog.cluster_version import NEWEST, OLDEST, SETTING, Version, raised, version_in
 from catalog.rows import NodeRow, SettingRow
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient, insert, update
@@ -50,7 +52,7 @@ def obstacles(reports: Reports) -> list[str]:
         if (node := f"storage node {name}") in older:
             continue
         if answer is None:
-            found.append(f"{node} is down, or runs an older release")
+            found.append(f"{node} is down")
         elif answer.newest != NEWEST:
             found.append(f"{node} runs another release than the admin")
     left_s = UPGRADED_S_MIN - min((each.upgraded_s for each in answers), default=0.0)
@@ -96,17 +98,25 @@ class VersionReconciler(Reconciler):
         """Raise the version if nothing is in the way."""
         view = self._catalog.view
         setting = view.settings.get(SETTING)
-        if obstacles(before := await fetch_reports(view, self._nodes)):
+        # A node of the previous release may still have a lower version, and admit processes that are too old.
+        before = await fetch_reports(view, self._nodes, OLDEST)
+        if version_in(setting) < OLDEST:
+            await self._store(setting, OLDEST)
+            return
+        if obstacles(before):
             return
         after = await fetch_reports(view, self._nodes, NEWEST)
         adopters = {name for name, each in after.items() if each and each.version >= NEWEST}
         if adopters >= {name for name, each in before.items() if each is not None}:
-            await self._catalog.write([(update if setting else insert)(raised(setting))])
+            await self._store(setting, NEWEST)
             log.info(
                 "all processes are upgraded: the cluster version is now %d. Requests go on, new features work, "
                 "and the previous release no longer starts. Take the changelog's steps for after the upgrade",
                 NEWEST,
             )
+
+    async def _store(self, setting: SettingRow | None, version: Version) -> None:
+        await self._catalog.write([(update if setting else insert)(raised(setting, version))])
 
 
 class UpgradingFeature(Feature):

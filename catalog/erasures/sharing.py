@@ -220,7 +220,7 @@ def with_erasures(
         name = ERASURE + row.erasure_id
         if name in known or row.erasure_id in unsettled_ids:
             state = RegionState(dict(row.cuts).get(region, 0), progress[row.erasure_id].is_sent)
-            if name not in known:  # a region of 1.0.0rc2 stores it again, without the places
+            if name not in known:
                 wanted[name] = _Record(row.keys, row.asked_us, row.regions)
             wanted[of_region(name, region)] = state
     texts = {name: msgspec.json.encode(value).decode() for name, value in wanted.items()}

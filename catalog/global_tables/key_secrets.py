@@ -9,9 +9,8 @@ another secret than its own. One whose secret is not the agreed one converts its
 
 The first and the last begin with a TableId, and say nothing of a later table.
 
-A region of 1.0.0rc2 first writes `proposed-secret`, and converts once every member has written `ready@<region>`.
-This release ignores a proposal, and withdraws what its region has said before. So the table keeps its plain keys,
-unless a region has converted already.
+1.0.0rc2 has also stored `proposed-secret` and `ready@<region>`, before it converted. They are ignored, so the table
+keeps its plain keys unless a region has converted already.
 """
 
 import json
@@ -26,7 +25,6 @@ from catalog.regions import Replication
 from catalog.tables.table_descriptions import TableDescription
 
 _PROPOSED: Final = "proposed-secret"
-_READY: Final = "ready@"
 _FINAL: Final = "secret"
 _JOINED: Final = "joined@"
 _COPIED: Final = "copied@"
@@ -124,14 +122,6 @@ def with_secret_joined(table: TableDescription, secret: bytes, now_ms: int) -> T
 
 
 # --- from the copy to the commit point ---
-
-
-def with_readiness_withdrawn(table: TableDescription, now_ms: int) -> TableDescription:
-    """Return a table, in the same version, that lets no other region commit; itself if it never has."""
-    replication = table.replication
-    if replication is None or replication.setting(_READY + replication.region) is None:
-        return table
-    return with_settings(table, {_READY + replication.region: json.dumps(None)}, now_ms)
 
 
 def must_convert_first(table: TableDescription) -> bool:

@@ -112,7 +112,7 @@ def next_stretch_row(
     own: TableDescription | None,
     region: str,
     *,
-    has_versions: bool = False,
+    gives_version: bool = False,
 ) -> TableDescription:
     """Return the stretch row with what a region can confirm, still with its version; else an equal one.
 
@@ -122,7 +122,7 @@ def next_stretch_row(
         stretch: The stretch row.
         own: The region's table of that name, read after `stretch`.
         region: The region's name.
-        has_versions: See `versions.newer`.
+        gives_version: See `versions.newer`.
     """
     strong = _strong(stretch)
     if stretch.status == "DELETING":
@@ -136,7 +136,7 @@ def next_stretch_row(
             strong = _with_witness_confirmed(strong, member)
         elif member.region == region:
             strong = _with_replica_confirmed(
-                replace(stretch, strong=strong), member, own, has_versions=has_versions
+                replace(stretch, strong=strong), member, own, gives_version=gives_version
             )
     is_over = strong.phase == "ENDED" and all(each.region == strong.home for each in strong.members)
     return replace(stretch, strong=strong, status="DELETING" if is_over else stretch.status)
@@ -152,7 +152,7 @@ def _with_witness_confirmed(strong: StrongTable, witness: Member) -> StrongTable
 
 
 def _with_replica_confirmed(
-    stretch: TableDescription, member: Member, own: TableDescription | None, *, has_versions: bool
+    stretch: TableDescription, member: Member, own: TableDescription | None, *, gives_version: bool
 ) -> StrongTable:
     """Confirm what the member's region has done. `own` is its table of that name."""
     strong = _strong(stretch)
@@ -169,7 +169,7 @@ def _with_replica_confirmed(
         failed = replace(member, status="CREATION_FAILED", has_row=False)
         failed = replace(failed, is_protected=False, protection_version=0)
         return strong.with_member(failed) if is_taken else strong
-    member = protected_member(member, own, has_versions=has_versions)
+    member = protected_member(member, own, gives_version=gives_version)
     member = replace(member, has_row=True, table_uuid=own.uuid)
     if strong.phase == "STRONG" and own.is_remote and own.serves_items:
         member = replace(member, status="ACTIVE")

@@ -76,7 +76,7 @@ def rows_of(member: Member, rows: Mapping[str, StreamRow]) -> list[StreamRow]:
 def with_versions(member: Member, rows: Mapping[str, StreamRow]) -> Member:
     """Return a member whose `stream` and `feed` are as new as all that the stretch table has recorded.
 
-    1.0.0rc2 stores neither field, and drops both when it writes the row.
+    A row that 1.0.0rc2 has stored has neither field.
     """
     labels = {*member.streams, *(row.label for row in rows_of(member, rows))}
     found = [Recording(label, label in member.streams) for label in sorted(labels)]

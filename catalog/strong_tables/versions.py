@@ -24,25 +24,25 @@ from catalog.tables.table_descriptions import TableDescription
 class Versioned(NamedTuple):
     """A setting's value with its version. A greater value keeps more, so it wins between equal versions.
 
-    The version is 0 if no client has changed the setting since the region has had `Version.RC3_FINAL`.
+    The version is 0 if no client has changed the setting since the region has had cluster version 4.
     """
 
     version: int
     value: int
 
 
-def newer(own: Versioned, known: Versioned, *, has_versions: bool) -> Versioned:
+def newer(own: Versioned, known: Versioned, *, gives_version: bool) -> Versioned:
     """Return what both catalogs must have.
 
     Args:
         own: The setting in the region.
         known: The setting in the stretch cluster.
-        has_versions: Whether all routers of the region give their changes a version. A setting that is on then gets
-            the first one, so that a copy of the catalog from before it was switched on is older.
+        gives_version: Whether a setting that is on, and has no version, gets the first one. A copy of the catalog
+            from before it was switched on is then older.
     """
     if own.version or known.version:
         return max(own, known)
-    return Versioned(int(has_versions and own.value > 0), own.value)
+    return Versioned(int(gives_version and own.value > 0), own.value)
 
 
 def next_version(own: int, known: int, now_ms: int) -> int:
@@ -53,23 +53,23 @@ def next_version(own: int, known: int, now_ms: int) -> int:
     return max(own + 1, known + 1, now_ms)
 
 
-def _protection(own: TableDescription, member: Member, *, has_versions: bool) -> Versioned:
+def _protection(own: TableDescription, member: Member, *, gives_version: bool) -> Versioned:
     return newer(
         Versioned(own.protection_version, own.deletion_protection),
         Versioned(member.protection_version, member.is_protected),
-        has_versions=has_versions,
+        gives_version=gives_version,
     )
 
 
 def protected_member(
-    member: Member, own: TableDescription, *, has_versions: bool = False
+    member: Member, own: TableDescription, *, gives_version: bool = False
 ) -> Member:
     """Return a member with the newer deletion protection: its own, or that of its region's row."""
-    version, is_on = _protection(own, member, has_versions=has_versions)
+    version, is_on = _protection(own, member, gives_version=gives_version)
     return replace(member, protection_version=version, is_protected=bool(is_on))
 
 
 def protected_row(own: TableDescription, member: Member) -> TableDescription:
     """Return a region's row with the newer deletion protection: its own, or that of its member."""
-    version, is_on = _protection(own, member, has_versions=False)
+    version, is_on = _protection(own, member, gives_version=False)
     return replace(own, protection_version=version, deletion_protection=bool(is_on))

@@ -39,7 +39,7 @@ class Inspected(msgspec.Struct, array_like=True, tag=91, gc=False, frozen=True):
 
 
 class ProcessHeartbeat(msgspec.Struct, array_like=True, tag=92, gc=False, frozen=True):
-    """A router's or an admin's sign of life, for a storage node that knows `Version.RC3_FINAL`. It gets no answer.
+    """A router's or an admin's sign of life, for a storage node. It gets no answer.
 
     `busy` is as in a node's status. `is_leaving`: the process has been told to stop.
     """

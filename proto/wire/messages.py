@@ -145,8 +145,8 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
     `acts_for` is the role of the client whose requests a storage node passes on over this link. `host` is a storage
     node's machine, `runs` are as in `disk_messages.LogHistory`, and `batch` is the last durable batch of its log,
-    which counts only with `runs`. A link over a socket fills in `release`, which 1.0.0rc1 lacks, and `newest`, the
-    newest cluster version that this release knows, which 1.0.0rc2 lacks.
+    which counts only with `runs`. A link over a socket fills in `release`, and `newest`, the newest cluster version
+    that this release knows.
     """
 
     version: int

@@ -19,7 +19,7 @@ Entry: TypeAlias = tuple[bytes, Version, bytes | None]
 """An item's keyspace key, its version, and its body. A deletion has no body."""
 
 COPY_DONE: Final = b"\xff"
-"""The value of `SentTo.copied` once its table is migrated. Replicas of 1.0.0rc2 store it, and all must agree."""
+"""The value of `SentTo.copied` once its table is migrated. Earlier releases store it, and replicas must agree."""
 
 BEHIND_MS: Final = 1000
 """The age of the oldest unsent change from which a replica is behind. Some changes are always under way."""
@@ -213,7 +213,7 @@ class Sending(msgspec.Struct, array_like=True, gc=False, frozen=True):
     Attributes:
         pending: Changes that it does not have yet.
         latency_us: How long changes took lately until it had them; 0: there were none.
-        copied: Unused; it keeps `waited_us` in the place where 1.0.0rc2 reads it.
+        copied: Unused; it keeps `waited_us` in the place where 1.0.0rc3 reads it.
         waited_us: How long the oldest pending change has waited, by the leader's monotonic clock.
     """
 

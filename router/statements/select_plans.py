@@ -68,7 +68,7 @@ class SelectOptions(msgspec.Struct, frozen=True):
         start: The key behind which to go on, as it came back from the client, or the number of the range with
             which to go on; None for the start.
         in_batch: Whether the statement must read one item by its key.
-        keeps_listed_order: Whether partition keys are read in the order of the statement, as 1.0.0rc2 reads them.
+        keeps_listed_order: Whether partition keys are read in the order of the statement, for a token of 1.0.0rc2.
     """
 
     strong: bool = False

@@ -34,9 +34,9 @@ from runtime.archive.listing import read_object
 from runtime.objects.store import Listed, NoSuchObject, ObjectStore
 
 NAMED_VERSION: Final = 1
-"""The version of a record that a reader may apply to all tables of its name, as 1.0.0rc2 does."""
+"""The version of a record that a reader may apply to all tables of its name."""
 VERSION: Final = 2
-"""The version of a record that has TableIds. A restore of 1.0.0rc2 that meets one fails."""
+"""The version of a record that has TableIds."""
 READS_AT_ONCE: Final = 32
 """Concurrent reads of records. They are small, so their time is the store's latency, which overlaps."""
 

@@ -77,7 +77,6 @@ class DiskCipher:
             file.
         node_head: Prefix of every value encrypted with the newest node key; empty if there is no node key.
         node_keys: The disk's node keys, the newest last. The engine derives those that hide its keys from them.
-        hides_keys: Whether the disk may get the formats of `Version.HIDDEN_KEYS`, once it has a node key.
         allows_plain_keys: Whether the engine may still have keys that are not hidden.
     """
 
@@ -87,7 +86,6 @@ class DiskCipher:
         self.allows_plain = True
         self.node_head = b""
         self.node_keys: Sequence[bytes] = ()
-        self.hides_keys = False
         self.allows_plain_keys = True
         self._random_bytes: Callable[[int], bytes]  # comes with the keys
         self._failures: tuple[type[Exception], ...] = ()
@@ -186,7 +184,7 @@ class DiskCipher:
 
     def _wrapped(self, key: bytes, value: bytes) -> bytes:
         """Return a value under a table key as this disk stores it. The key of a feed record is no secret."""
-        if self.hides_keys and self.node_head and key.startswith(DATA):
+        if self.node_head and key.startswith(DATA):
             return WRAPPED_MARK + self.encrypt_block(value, key)
         return value
 

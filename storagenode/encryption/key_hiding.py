@@ -1,8 +1,7 @@
 """Decides when a disk hides the keys that it has stored readably, or under an older node key.
 
 The engine does the work while the node serves, and keeps its own progress (`Engine.hide_keys`). It is due while the
-key file's `hidden` is below the newest generation, once the node has adopted `Version.HIDDEN_KEYS`: from then on no
-release starts on the disk that could not read it. An empty disk begins hidden.
+key file's `hidden` is below the newest generation. An empty disk begins hidden.
 
 The work needs disk space for a while, and two full disks of a partition refuse its writes. So the admin gives one
 zone at a time its *turn*, and a node pauses before it comes near its reserve.
@@ -63,7 +62,7 @@ class KeyHiding:
     def is_due(self) -> bool:
         """Whether there is work. Values come first: their conversion also rewrites the blob files."""
         file = self._keys.file
-        return self._keys.cipher.hides_keys and file.hidden < file.converted == file.generation
+        return file.hidden < file.converted == file.generation
 
     @property
     def wants_turn(self) -> bool:
@@ -94,7 +93,7 @@ class KeyHiding:
         )
 
     async def begin_hidden(self) -> None:
-        """Have an empty disk hide its keys from the first one on, if the cluster version allows."""
+        """Have an empty disk hide its keys from the first one on."""
         if self.is_due:
             generation = self._keys.file.generation
             await self._engine.hide_keys(None)

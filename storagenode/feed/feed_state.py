@@ -347,7 +347,7 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
     # Probe: a partition splits while another region lacks some of its changes.
     if sent.replica_id:
         return msgspec.structs.replace(sent, position=position)
-    # The table is not migrated yet. Nothing reads these fields, but replicas of 1.0.0rc2 set them so.
+    # The table is not migrated yet. Nothing reads these fields, but replicas of earlier releases set them so.
     since = sent.passed if sent.copied == COPY_DONE else sent.since
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 

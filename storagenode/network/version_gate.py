@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from catalog.cluster_version import NEWEST
 from proto import control_pb2
 from proto.wire.link import Link
-from proto.wire.releases import is_older, named
+from proto.wire.releases import is_older
 from runtime.serial_changes import SerialChanges
 
 log = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ class VersionGate:
             log.error(
                 "refused the %s %s: it runs %s, and the upgrade of this cluster can no longer be undone. "
                 "Start it on the release of the other processes (docs/run/upgrading.md)",
-                *(peer.role, peer.name, named(peer.release)),
+                *(peer.role, peer.name, peer.release),
             )
             link.close("its release is too old")
             return False
@@ -76,5 +76,5 @@ class VersionGate:
         )
         for link in self._older:
             peer = link.peer
-            report.older.add(role=peer.role, name=peer.name, release=named(peer.release))
+            report.older.add(role=peer.role, name=peer.name, release=peer.release)
         return report

@@ -62,7 +62,7 @@ STEP_RECORDS = 2000
 """The most mutations of one step."""
 POLL_S = 0.05
 _GUARD = msgspec.msgpack.encode(["in-place", []])
-"""Stands beside every note. A start drops a note without it (`migrations.m4_copy_notes`), also on 1.0.0rc2."""
+"""Stands beside every note. A start drops a note without it (`migrations.m4_copy_notes`)."""
 
 
 class Position(msgspec.Struct, array_like=True, frozen=True):

@@ -9,7 +9,7 @@ from runtime.process.leveldb_binding import plyvel
 from storagenode.encryption.cipher import NODE_MARK, TABLE_MARK
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.stop_keys import STOP_VALUE
-from tests.cluster.encryption.operating import end_upgrade, places_with, quorate
+from tests.cluster.encryption.operating import places_with, quorate
 from tests.cluster.harness import are_together, running_cluster
 from tests.damage import old_history, old_identities
 from tests.damage.old_data import AS_ON_AWS, LARGE, MASTER_KEY, STORED, check, unpack
@@ -42,7 +42,6 @@ def test_data_of_an_earlier_commit_is_served_whole(tmp_path: Path, monkeypatch, 
         wait_until(lambda: any(tmp_path.glob("*/engine/blobs/*.blob")), 30, "a conversion")
         check(cluster, has_large=has_large)
         assert bool(places_with(tmp_path, b'"Oslo"')) == (format_of(tmp_path) < 5)
-        end_upgrade(cluster)
         quorate(cluster, "encryption", "on")
         check(cluster, has_large=has_large)
     assert not places_with(tmp_path, b'"Oslo"')

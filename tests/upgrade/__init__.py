@@ -1,4 +1,4 @@
-"""Stored data of every release opens. All that they offered is there, and 1.0.0rc2 upgrades under load.
+"""Stored data of every release opens. All that they offered is there, and the previous one upgrades under load.
 
 `__main__.py` is `make upgrade`, and `tls.py` is `make tls`. They take the old code from `releases.py`, their
 clients from `load.py`, and replace processes by `rolling.py`. `regions.py` runs regions of two releases.

@@ -7,10 +7,12 @@ from pathlib import Path
 
 from tests.cluster.harness import ROOT
 
-PREVIOUS = "15a9db39"
-"""Release 1.0.0rc2: the only one whose processes run beside today's."""
+PREVIOUS = "f7c2a87fd"
+"""Release 1.0.0rc3: the only one whose processes run beside today's."""
+SECOND_CANDIDATE = "15a9db39"
+"""Release 1.0.0rc2. Today's code opens what it has stored, once all its processes are stopped."""
 FIRST_CANDIDATE = "f4a6a62e"
-"""Release 1.0.0rc1. Today's code opens what it has stored, once all its processes are stopped."""
+"""Release 1.0.0rc1, of which the same holds."""
 
 
 def python_of(source: Path) -> str:

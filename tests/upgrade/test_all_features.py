@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from runtime.process.key_files import append_master_key, new_master_key
-from tests.cluster.encryption.operating import end_upgrade, wait_until_settled
+from tests.cluster.encryption.operating import wait_until_settled
 from tests.cluster.harness import ROOT, wait_until
 from tests.support import keyed_tables, vectors
 from tests.support.dax import create_cluster
@@ -89,7 +89,6 @@ def check_services(cluster, expected):
 
 
 def rotate(cluster):
-    end_upgrade(cluster)
     old_key = quorate(cluster, "encryption")[1]["master_key_id"]
     append_master_key(cluster.key_file, new_master_key(lambda n: b"n" * n))
     assert quorate(cluster, "auth", "rotate-master-key")[0] == 0

@@ -1,12 +1,14 @@
-"""`quorate doctor` follows an upgrade from 1.0.0rc2, whose end closes the way back."""
+"""`quorate doctor` follows an upgrade from the previous release, whose end closes the way back."""
 
 import json
 import subprocess
 import sys
 
+from proto.wire.releases import PREVIOUS_RELEASE, RELEASE, TOO_OLD
 from runtime.time_bounds import STOP_S
 from tests.cluster.harness import ROOT, wait_until
-from tests.upgrade.releases import PREVIOUS, check_out
+from tests.upgrade.regions import A, Region, linked
+from tests.upgrade.releases import PREVIOUS, SECOND_CANDIDATE, check_out
 from tests.upgrade.rolling import STEP_S, UpgradedCluster
 
 EXIT_CONFIGURATION = 78
@@ -29,8 +31,8 @@ def test_doctor_names_what_the_version_waits_for_and_then_the_way_back_is_closed
             cluster.processes(role)[0]["name"] for role in ("storagenode", "admin", "router")
         )
         for name, reason in (
-            (node, "the admin that was asked runs 1.0.0rc2"),
-            (admin, f"router {router} runs 1.0.0rc2"),
+            (node, f"the admin that was asked runs {PREVIOUS_RELEASE}"),
+            (admin, f"router {router} runs {PREVIOUS_RELEASE}"),
             (router, "no older process may turn up for another"),
         ):
             cluster.replace(name)
@@ -40,12 +42,33 @@ def test_doctor_names_what_the_version_waits_for_and_then_the_way_back_is_closed
         cluster.gone_back |= {router, node}
         cluster.terminate(router, STOP_S)
         cluster.restart(router)
-        refusal = f"refused the router {router}: it runs 1.0.0rc2"
+        refusal = f"refused the router {router}: it runs {PREVIOUS_RELEASE}"
         wait_until(lambda: refusal in cluster.log_path.read_text(), STEP_S, refusal)
 
         cluster.terminate(node, STOP_S)
         cluster.restart(node)
         assert cluster.exit_status(node) == EXIT_CONFIGURATION
-        assert "Start Quorate 1.0.0rc3 or a newer one" in cluster.log_path.read_text()
+        assert f"Start Quorate {RELEASE} or a newer one" in cluster.log_path.read_text()
     finally:
         cluster.stop()
+
+
+def test_a_disk_of_1_0_0rc2_on_which_this_release_was_killed_needs_the_previous_one(tmp_path):
+    check_out(SECOND_CANDIDATE, second := tmp_path / "second")
+    check_out(PREVIOUS, previous := tmp_path / "previous")
+    with linked(Region(tmp_path, A, second)) as (cluster,):
+        cluster.create("orders", {"before": 1})
+        (node,) = (each["name"] for each in cluster.processes("storagenode"))
+        cluster.terminate(node, STOP_S)
+        cluster.restart(node)
+        wait_until(lambda: TOO_OLD in cluster.log_path.read_text(), STEP_S, "the node listens")
+        cluster.kill(node)  # no admin of this release has acted
+
+        cluster.gone_back |= {node}
+        cluster.restart(node)
+        assert cluster.exit_status(node) == EXIT_CONFIGURATION
+        assert f"Start Quorate {PREVIOUS_RELEASE} or a newer one" in cluster.log_path.read_text()
+
+        for source in (previous, ROOT):
+            cluster.upgrade_at_once(source)
+            assert cluster.items("orders") == {"before": 1}

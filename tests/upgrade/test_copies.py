@@ -1,4 +1,4 @@
-"""A cluster of 1.0.0rc2 is upgraded under writes, with copies of partitions under way."""
+"""A cluster of the previous release is upgraded under writes, with copies of partitions under way."""
 
 import random
 import shutil

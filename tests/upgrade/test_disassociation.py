@@ -1,4 +1,4 @@
-"""A replica leaves a global table whose other region runs 1.0.0rc2, by the example of the manual."""
+"""A replica leaves a global table whose other region runs the previous release, by the example of the manual."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Items expire in a global table whose other region runs 1.0.0rc2."""
+"""Items expire in a global table whose other region runs the previous release."""
 
 import time
 

@@ -29,7 +29,6 @@ ROWS = [
         modified_ms=5,
         arn="arn",
         precision="MICROSECOND",
-        checks_account=True,
     ),
 ]
 

@@ -12,14 +12,14 @@ from botocore.exceptions import BotoCoreError, ClientError
 from pynamodb.attributes import UnicodeAttribute
 from pynamodb.models import Model
 
-from tests.cluster.encryption.operating import encryption_of, end_upgrade, wait_until_settled
+from tests.cluster.encryption.operating import encryption_of, wait_until_settled
 from tests.cluster.harness import CREDENTIALS, scrub
 from tests.cluster.lineage import shards_of
 from tests.cluster.regions import quorate
 from tests.support.stored_bytes import found, found_with_key, traces
 from tests.upgrade.load import _index, _schema
 from tests.upgrade.regions import A, Region, await_replicas, linked, until
-from tests.upgrade.releases import FIRST_CANDIDATE, PREVIOUS, check_out
+from tests.upgrade.releases import FIRST_CANDIDATE, SECOND_CANDIDATE, check_out
 from tests.upgrade.rolling import STEP_S
 from tests.upgrade.test_regions import writing
 
@@ -179,7 +179,7 @@ def crash(region, name):
     region.wait_process_ready(name, STEP_S)
 
 
-@pytest.mark.parametrize("commit", [FIRST_CANDIDATE, PREVIOUS])
+@pytest.mark.parametrize("commit", [FIRST_CANDIDATE, SECOND_CANDIDATE])
 def test_old_disks_hide_their_keys_under_writes_and_kills(tmp_path, monkeypatch, commit):
     monkeypatch.setenv("QUORATE_BLOBS_FROM_MB", "0")
     check_out(commit, source := tmp_path / "old")
@@ -205,7 +205,6 @@ def test_old_disks_hide_their_keys_under_writes_and_kills(tmp_path, monkeypatch,
 
         nodes = [each["name"] for each in region.processes("storagenode")]
         with writing(writers):
-            end_upgrade(region)
             # The rewriting of blob files takes seconds, so these kills meet the work.
             until(lambda: BEGINS in region.log_path.read_text(), "the first node begins")
             crash(region, nodes[0])

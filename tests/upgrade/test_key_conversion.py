@@ -19,8 +19,8 @@ from tests.support.keyed_tables import keep_history
 from tests.support.stored_bytes import found, traces
 from tests.upgrade.load import _index, _schema
 from tests.upgrade.regions import A, B, Region, await_replicas, linked, until, upgrade_at_once
-from tests.upgrade.releases import FIRST_CANDIDATE, PREVIOUS, check_out, python_of
-from tests.upgrade.rolling import ORDER, STEP_S
+from tests.upgrade.releases import FIRST_CANDIDATE, SECOND_CANDIDATE, check_out, python_of
+from tests.upgrade.rolling import STEP_S
 from tests.upgrade.test_regions import writing
 
 pytestmark = pytest.mark.timeout(1500)
@@ -203,9 +203,9 @@ def crash(region, role):
 @pytest.fixture(scope="module")
 def releases(tmp_path_factory):
     folder = tmp_path_factory.mktemp("releases")
-    for commit in (FIRST_CANDIDATE, PREVIOUS):
+    for commit in (FIRST_CANDIDATE, SECOND_CANDIDATE):
         check_out(commit, folder / commit)
-    return folder / FIRST_CANDIDATE, folder / PREVIOUS
+    return folder / FIRST_CANDIDATE, folder / SECOND_CANDIDATE
 
 
 @contextmanager
@@ -271,31 +271,29 @@ def check_mark(region, position):
 
 
 def test_a_region_follows_one_that_has_converted_under_writes_and_kills(tmp_path, releases):
-    first, previous = releases
+    first, second = releases
     flags = "--storage-nodes", "3", "--archive-interval", "1"
     with with_plain_keys(tmp_path, first, *flags) as (a, b, writers, history):
         keep_history(a.db, TABLE)
         before, before_s = newest(history), restorable_now(a)
         (_, arn, position), (*_, other_position) = names_of(a), names_of(b)
-        upgrade_at_once(a, b, source=previous)
+        upgrade_at_once(a, b, source=second)
         assert found(a.data_dir, TRACES)
 
         with writing(writers):
             # No region commits while another lacks its copy, nor without an admin.
             absent = kill_admin(b)
-            begin_conversion(previous, a, TABLE)
+            begin_conversion(second, a, TABLE)
             until(lambda: is_ready(b, a), "the first copy")
-            own = kill_admin(a)
+            kill_admin(a)
             restart_old(b, absent)
             until(lambda: b.row(TABLE).converted_from, "the other region's commit point")
             until(lambda: not_converting(b), "the other region's end")
             copy_id = a.row(TABLE).converts_to
+        upgrade_at_once(a, b)
+        with writing(writers):
             crash(a, "storagenode")
-            a.restart(own)
-            until(lambda: "the upgrade has not ended" in run(a, "jobs").stdout, "the job waits")
-            a.upgrade("router")
             crash(a, "admin")
-            b.upgrade(*ORDER)
             until(lambda: a.row(TABLE).table_id == copy_id, "the commit point")
             crash(a, "admin")
             until(lambda: not_converting(a), "the end")
@@ -318,7 +316,7 @@ def not_converting(region):
 
 
 def test_conversions_that_no_region_has_committed_are_given_up(tmp_path, releases):
-    first, previous = releases
+    first, second = releases
     # The fence of a table with recovery waits for its archive.
     with with_plain_keys(tmp_path, first, "--archive-interval", "3600") as (a, b, writers, history):
         items = {key: item_of(key, next(NUMBERS)) for key in KEYS}
@@ -331,22 +329,17 @@ def test_conversions_that_no_region_has_committed_are_given_up(tmp_path, release
         keep_history(a.db, "regional")
         tables = [(a, "regional"), *((region, t) for region in (a, b) for t in (TABLE, "later"))]
         before = [names_of(*each) for each in tables]
-        upgrade_at_once(a, b, source=previous)
+        upgrade_at_once(a, b, source=second)
 
         with writing(writers):
-            absent = kill_admin(b)
+            kill_admin(b)
             for table in (TABLE, "regional"):
-                begin_conversion(previous, a, table)
+                begin_conversion(second, a, table)
             until(lambda: is_ready(b, a), "the first copy")
             until(lambda: "its archive does not reach" in run(a, "jobs").stdout, "the other copy")
-            a.upgrade(*ORDER)
-            until(lambda: not_converting(a) and not is_ready(b, a), "both are given up")
-
-            restart_old(b, absent)
-            begin_conversion(previous, b, "later")
-            until(lambda: is_ready(a, b) and is_ready(a, b, "later"), "the old region's copies")
-            b.upgrade(*ORDER)
-            until(lambda: not_converting(b), "these are given up too")
+        upgrade_at_once(a, b)
+        with writing(writers):
+            until(lambda: not_converting(a) and not_converting(b), "both are given up")
 
         for (region, table), (table_id, arn, position) in zip(tables, before, strict=True):
             check_table(region, table, newest(history) if table == TABLE else items)

@@ -1,17 +1,13 @@
-"""A cluster that only reported a missing `kms:Decrypt` enforces it, and its operator learns beforehand for whom."""
+"""A cluster that only reported a missing `kms:Decrypt` enforces it, and its operator learns for whom."""
 
-import asyncio
 import json
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from catalog.access_rows import CLUSTER
-from catalog.kms.encryption_rows import KeyPermissionsRow
-from cli.diagnosing.doctor.key_permissions import opened_catalog
 from cli.up.cluster_file import read_cluster_file
 from quorate.client import Credentials
-from runtime.cluster.catalog import remove
+from tests.cluster.harness import ROOT
 from tests.cluster.regions import quorate
 from tests.damage.old_data import MASTER_KEY
 from tests.local.permissions.harness import allow, deny, document
@@ -20,11 +16,9 @@ from tests.support import vectors
 from tests.support.enforcing import ACCOUNT, KEY_FLAGS, ROOT_KEY, Server
 from tests.support.keyed_tables import ITEM, STREAM, create, item_of, settled, under
 from tests.support.triggers import refusal
-from tests.upgrade.regions import A, Region, until
-from tests.upgrade.releases import check_out, python_of
+from tests.upgrade.regions import A, Region
+from tests.upgrade.releases import python_of
 from tests.upgrade.samples import unpack
-
-RC2 = "15a9db39"
 
 
 @contextmanager
@@ -60,11 +54,6 @@ def grant(server, user, key):
     }
     policy = document(allow("kms:Decrypt", key, Condition={"StringEquals": via}))
     server.client("iam").put_user_policy(UserName=user, PolicyName="key", PolicyDocument=policy)
-
-
-async def leave_as_0_8_0(admin_flags):
-    async with opened_catalog(admin_flags, 60) as (catalog, _):
-        await catalog.write([remove(catalog.view.rows(KeyPermissionsRow)[CLUSTER])])
 
 
 def is_served(client):
@@ -111,12 +100,11 @@ def add_callers(server, key):
 
 
 @pytest.mark.timeout(600)
-def test_the_changelogs_step_names_the_idle_caller_that_the_upgrade_locks_out(tmp_path):
-    check_out(RC2, source := tmp_path / "old")
+def test_doctor_names_the_idle_callers_that_are_locked_out(tmp_path):
     (root_key := tmp_path / "root.key").write_text(
         f"[default]\naws_access_key_id={ROOT_KEY.access_key}\naws_secret_access_key={ROOT_KEY.secret_key}\n"
     )
-    cluster = Region(tmp_path, A, source, "--auth=enforce", f"--root-key-file={root_key}")
+    cluster = Region(tmp_path, A, ROOT, "--auth=enforce", f"--root-key-file={root_key}")
 
     def named(*more):
         step = "doctor", "--missing-key-permissions", "--json", "--timeout=60"
@@ -138,15 +126,9 @@ def test_the_changelogs_step_names_the_idle_caller_that_the_upgrade_locks_out(tm
         )
         grant(server, "permitted", key)
         admin_flags = read_cluster_file(cluster.data_dir).first("admin").flags()
-        asyncio.run(leave_as_0_8_0(admin_flags))
 
         assert named() == [(f"arn:aws:iam::{ACCOUNT}:user/idle", "orders", key)]
-        assert named("--", *admin_flags, "--key-permissions=report") == named()
-        until(lambda: is_served(idle), "1.0.0rc2 only reports")
-
-        cluster.upgrade("storagenode", "admin")
-        until(lambda: not is_served(idle), "the router of 1.0.0rc2 enforces")
-        cluster.upgrade("router")
+        assert named("--", *admin_flags) == named()
         assert (is_served(idle), is_served(permitted)) == (False, True)
         grant(server, "idle", key)
         assert is_served(idle)

@@ -1,4 +1,4 @@
-"""A cluster of 1.0.0rc2 is upgraded under load, process by process."""
+"""A cluster of the previous release is upgraded under load, process by process."""
 
 import subprocess
 import sys

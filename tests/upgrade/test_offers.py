@@ -52,6 +52,11 @@ READ_BY_1_0_0RC1 = re.compile(
     r"|ExchangeResponse\.horizon_us) "
 )
 """What processes said to one another, and only those of 1.0.0rc1 read."""
+READ_BY_1_0_0RC2 = re.compile(
+    r"grpc \S+\.(PastTable\.dates_by_stamps|EntryDigestsChunk\.names_items"
+    r"|DescribeTableResponse\.takes_secrets) "
+)
+"""What was always set, since processes and commands of 1.0.0rc2 tested it."""
 OF_KEY_PERMISSIONS = re.compile(r".* (--key-permissions|QUORATE_KEY_PERMISSIONS)\b")
 """What let a cluster serve callers that lack `kms:Decrypt` on a table's key."""
 OF_CONVERT_KEYS = re.compile(
@@ -74,6 +79,7 @@ def test_what_was_offered_is_still_there(today, kind):
     recorded -= set(filter(OF_OLD_FORMATS.match, recorded))
     recorded -= set(filter(OF_PLAIN_ENTRIES.match, recorded))
     recorded -= set(filter(READ_BY_1_0_0RC1.match, recorded))
+    recorded -= set(filter(READ_BY_1_0_0RC2.match, recorded))
     recorded -= set(filter(OF_KEY_PERMISSIONS.match, recorded))
     recorded -= set(filter(OF_CONVERT_KEYS.match, recorded))
     assert recorded

@@ -1,4 +1,4 @@
-"""Global tables during the upgrade from 1.0.0rc2, on real processes."""
+"""Global tables during the upgrade from the previous release, on real processes."""
 
 import random
 import threading

@@ -14,7 +14,7 @@ from botocore import xform_name
 from botocore.exceptions import ClientError
 
 from proto.wire.full_disks import CLIENT_MESSAGE
-from proto.wire.releases import RELEASE
+from proto.wire.releases import PREVIOUS_RELEASE, RELEASE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from quorate.client import CHANNEL_OPTIONS
 from tests.chaos.disks import resize, small_disk, why_not_mount
@@ -139,15 +139,17 @@ def test_the_first_command_names_the_cause(tmp_path):
         on_call = OnCall(cluster.process("admin-0")["grpc"])
 
         cluster.replace(NODES[0])
-        on_call.sees(0, "an upgrade is half done: .* the admin runs 1.0.0rc2")
+        on_call.sees(
+            0, rf"^{NODES[0]} storagenode .* {RELEASE} ", f"^admin-0 .* {PREVIOUS_RELEASE} "
+        )
         cluster.replace("admin-0")
         on_call.sees(
             0,
             "^note: an upgrade is half done",
-            f"router router-0 runs 1.0.0rc2; storage node {NODES[1]} runs 1.0.0rc2",
+            f"router router-0 runs {PREVIOUS_RELEASE}; storage node {NODES[1]} runs {PREVIOUS_RELEASE}",
             rf"^{NODES[0]} storagenode az1 .*{RELEASE} \d+% [\d.]+ GiB .* up",
-            rf"^{NODES[1]} storagenode az2 .*1.0.0rc2 \d+% [\d.]+ GiB .* up",
-            "^router-0 router .* 1.0.0rc2 .* up$",
+            rf"^{NODES[1]} storagenode az2 .*{PREVIOUS_RELEASE} \d+% [\d.]+ GiB .* up",
+            f"^router-0 router .* {PREVIOUS_RELEASE} .* up$",
             rf"^admin-0 admin .* {RELEASE} \d+% .* up$",
         )
         for name in (*NODES[1:], "router-0"):

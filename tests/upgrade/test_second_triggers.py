@@ -26,7 +26,6 @@ ROWS = [
         table_name="orders",
         transition="Creating",
         modified_ms=5,
-        checks_account=False,
         label="label",
         function="f:live",
         settings=MappingSettings(),

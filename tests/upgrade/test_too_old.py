@@ -1,4 +1,4 @@
-"""An operator skips 1.0.0rc2, and replaces one storage node of a running cluster of 1.0.0rc1."""
+"""An operator skips the previous release, and replaces one storage node of a running cluster of an older one."""
 
 import re
 
@@ -7,12 +7,13 @@ import pytest
 from proto.wire.releases import TOO_OLD
 from runtime.time_bounds import STOP_S
 from tests.upgrade.regions import A, Region, linked, until
-from tests.upgrade.releases import FIRST_CANDIDATE, check_out
+from tests.upgrade.releases import FIRST_CANDIDATE, SECOND_CANDIDATE, check_out
 
 
 @pytest.mark.timeout(600)
-def test_it_refuses_the_others_with_advice_that_loses_nothing(tmp_path):
-    check_out(FIRST_CANDIDATE, old := tmp_path / "old")
+@pytest.mark.parametrize("commit", [FIRST_CANDIDATE, SECOND_CANDIDATE])
+def test_it_refuses_the_others_with_advice_that_loses_nothing(tmp_path, commit):
+    check_out(commit, old := tmp_path / "old")
     with linked(Region(tmp_path, A, old, "--storage-nodes=3")) as (cluster,):
         cluster.create("orders", {"before": 1})
         cluster.terminate(name := "storage-az1-0", STOP_S)

@@ -1,4 +1,4 @@
-"""A watch goes back and forth between routers of 1.0.0rc2 and of today with its resume token."""
+"""A watch goes back and forth between routers of the previous release and of today with its resume token."""
 
 import grpc
 import pytest

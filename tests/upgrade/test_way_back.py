@@ -1,4 +1,4 @@
-"""A half-done upgrade from 1.0.0rc2 is undone, as docs/run/upgrading.md says."""
+"""A half-done upgrade from the previous release is undone, as docs/run/upgrading.md says."""
 
 import subprocess
 import sys

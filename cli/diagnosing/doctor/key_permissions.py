@@ -1,7 +1,7 @@
 """`quorate doctor --missing-key-permissions`: lists who may use a table, but lacks `kms:Decrypt` on its key.
 
 It judges the stored policies, so it also finds callers that are idle. It reads the catalog from the storage nodes,
-because an admin of 1.0.0rc2 has no call for that.
+so it works before any admin or router of a migrated cluster has started.
 """
 
 import argparse
@@ -82,9 +82,7 @@ async def opened_catalog(
     arguments: Sequence[str], timeout_s: float
 ) -> AsyncIterator[tuple[CatalogClient, argparse.Namespace]]:
     """Yield the catalog that an admin's flags and variables name, and those flags. Raises `OSError`."""
-    parser = parser_of(ADMIN, "Read the catalog.")
-    parser.add_argument("--key-permissions", help="an admin of 1.0.0rc2 may have it")
-    admin = parser.parse_args(arguments)
+    admin = parser_of(ADMIN, "Read the catalog.").parse_args(arguments)
     client = connect(with_tls(machine_platform(), admin, ADMIN), ADMIN, "doctor", "", admin.catalog)
     catalog = CatalogClient(client)
     client.start()

@@ -16,8 +16,8 @@ from urllib.parse import quote
 import pytest
 from botocore.exceptions import ClientError
 
-import quorate
 from cli.main import main as command
+from proto.wire.releases import RELEASE
 from runtime.inspection.bundle.wording import PACKAGES
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import LocalCluster, running_cluster
@@ -290,7 +290,7 @@ def test_a_bundle_is_useful_and_has_no_secret_key_or_item(scene):
     assert all(f"  {name}\n" in files["README.txt"] for name in files if name != "README.txt")
     versions = json.loads(files["versions.json"])["processes"]
     assert {name: each["quorate"] for name, each in versions.items()} == dict.fromkeys(
-        PROCESSES, quorate.__version__
+        PROCESSES, RELEASE
     )
 
     status = json.loads(files["status.json"])

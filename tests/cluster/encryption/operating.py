@@ -5,10 +5,6 @@ import re
 import subprocess
 import sys
 
-import grpc
-
-from catalog.cluster_version import NEWEST
-from proto import control_pb2, control_pb2_grpc
 from tests.cluster.harness import ROOT
 from tests.support.stored_bytes import found
 from tests.support.waiting import wait_until
@@ -30,15 +26,6 @@ def encryption_of(cluster):
 
 def wait_until_settled(cluster, timeout_s=120):
     wait_until(lambda: not encryption_of(cluster)["work"], timeout_s, "all keys settled", 1.0)
-
-
-def end_upgrade(cluster):
-    """Have the nodes adopt the newest cluster version now, as the admin does a minute after an upgrade."""
-    for node in cluster.processes("storagenode"):
-        with grpc.insecure_channel(node["grpc"]) as channel:
-            control_pb2_grpc.StorageControlStub(channel).ClusterVersion(
-                control_pb2.ClusterVersionRequest(adopt=NEWEST), timeout=60, wait_for_ready=True
-            )
 
 
 def places_with(folder, *texts):

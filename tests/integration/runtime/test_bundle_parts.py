@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry, Gauge
 
-import quorate
+from proto.wire.releases import RELEASE
 from runtime.inspection.bundle import log_lines, metrics, part, settings
 from runtime.inspection.bundle.log_lines import LINES_MAX, RecentLines
 from runtime.inspection.bundle.part import PartMaker, read_part
@@ -170,7 +170,7 @@ def test_a_full_log_loses_its_oldest_lines_and_says_so(lines, log, monkeypatch):
     last = json.loads(found.files["log.jsonl"].splitlines()[-1])
     assert (last["count"], last["message"]) == (99, "its answer cannot be read")  # a loaded literal
     assert any(each.startswith("log.jsonl is cut") for each in found.omissions)
-    assert found.versions["quorate"] == quorate.__version__
+    assert found.versions["quorate"] == RELEASE
 
 
 def test_stacks_have_threads_and_counted_tasks_without_values():

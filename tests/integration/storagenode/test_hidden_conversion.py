@@ -24,6 +24,7 @@ from storagenode.engines.leveldb import engine as leveldb_engine
 from storagenode.engines.opening import open_engine
 from tests.support.hidden_keys import PAGES, RECORDS, blob_indexes
 from tests.support.hidden_store import NODE_KEYS, shrink
+from tests.support.old_forms import ReadableKeysCipher
 from tests.support.stored_bytes import found, opened_records, stored_records, traces
 
 SCHEMAS = {
@@ -58,9 +59,8 @@ KEYS = [
 
 
 def cipher_with(node_keys, *, hides_keys=True):
-    cipher = DiskCipher()
+    cipher = DiskCipher() if hides_keys else ReadableKeysCipher()
     cipher.set_keys(NODE_KEYS[:node_keys], {}, {}, os.urandom)
-    cipher.hides_keys = hides_keys
     return cipher
 
 

@@ -3,12 +3,15 @@
 import json
 import shutil
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from admin.control.backups import restore_jobs
+from admin.control.backups.erasures.ancestry import Ancestry
 from admin.control.backups.erasures.records import INTERVAL_S
 from admin.control.backups.loads import Loads
+from admin.control.backups.restore_jobs import RestoreJobs
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
 from catalog.backups.rows import RestoreRow
@@ -285,7 +288,7 @@ async def test_a_restore_during_an_erasure_lacks_what_that_has_yet_to_delete(tmp
         assert await old.keys("items") == ALL
         assert await from_cluster(old, old, "during", "own") == (KEPT, 2)
         stored = (tmp_path / erasure_key(old.store_prefix, row)).read_bytes()
-        assert decode_document(stored, StoredErasure, "").version == 2  # 1.0.0rc2 reads only 1
+        assert decode_document(stored, StoredErasure, "").version == 2
     async with operated(tmp_path) as new:
         assert await from_cluster(new, old, "during", "items") == (KEPT, 2)
 
@@ -344,7 +347,8 @@ async def test_tables_that_1_0_0rc2_has_restored_get_their_ancestors(tmp_path):
         arn = await backed_up(site, "first")
         await restored(site, arn, "second")
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(type(catalog.view), "is_at_least", lambda *_: False)
+            patch.setattr(Ancestry, "reconcile", AsyncMock())
+            patch.setattr(RestoreJobs, "_ancestors", AsyncMock(return_value=()))
             second = catalog.view.tables["second"]
             await catalog.write(
                 [update(replace(second, lineage=NO_LINEAGE, version=second.version + 1))]

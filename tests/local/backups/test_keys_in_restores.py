@@ -7,7 +7,6 @@ import pytest
 
 from catalog.backups.rows import BackupRow
 from catalog.identities.rows import AccessKey, User
-from catalog.kms.encryption_rows import KeyPermissionsRow
 from quorate.testing import local
 from runtime.access.secret_cipher import MasterKey
 from runtime.archive.formats import kms_copy_key
@@ -225,20 +224,3 @@ async def test_a_table_that_a_backup_left_out_is_not_taken_for_deleted(tmp_path)
             {"orders"},
             ["a"],
         )
-
-
-@pytest.mark.parametrize("is_whole", [False, True])
-@on_loop
-async def test_a_restored_table_with_a_key_makes_routers_of_1_0_0rc2_enforce_its_permissions(
-    tmp_path, is_whole
-):
-    async with encrypting(tmp_path) as old, encrypting(tmp_path) as new:
-        await create(old, "orders", await new_key(old), "a")
-        await old.done("backup", "nightly")
-        if is_whole:
-            await new.done("restore", "nightly")
-        else:
-            one = ("--table", "orders", "--backup", "nightly", "--to", "orders")
-            await new.done("restore", *one, "--kms-key", await new_key(new))
-        assert not key_of(new, "orders").is_managed
-        await new.until(lambda view: view.rows(KeyPermissionsRow))

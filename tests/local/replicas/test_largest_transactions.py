@@ -6,9 +6,7 @@ import random
 
 import pytest
 
-from catalog.cluster_version import Version
-from runtime.cluster.catalog_view import CatalogView
-from tests.local.database import HERE, STREAM, Refused, on_loop, started
+from tests.local.database import STREAM, Refused, on_loop, started
 
 KB = 1000
 SHAPES = {
@@ -135,20 +133,3 @@ async def test_a_hundred_large_items_with_all_indexes_are_updated_together_or_no
         assert await marks(db, ConsistentRead=True) == ["new"] * 100
         for name in ("global0", "global19"):
             await until_indexed(db, name, ["new"] * 100)
-
-
-@on_loop
-async def test_beside_1_0_0rc2_nothing_is_prepared_that_its_leader_could_not_commit(monkeypatch):
-    async with started() as db:
-        await create(db)
-        actions = puts(2, SHAPES["exponents"](200 * KB, 1), "large")
-        with monkeypatch.context() as patch:
-            patch.setattr(CatalogView, "is_at_least", lambda *_: False)
-            patch.setattr(
-                db._instance.regions[HERE].storage.core.peers.gate, "version", Version.RC2
-            )
-            with pytest.raises(Refused, match="too large for the log"):
-                await db.call("TransactWriteItems", TransactItems=actions)
-        await db.call("TransactWriteItems", TransactItems=actions)
-        assert await marks(db, ConsistentRead=True) == ["large"] * 2
-        await until_indexed(db, "global0", ["large"] * 2)

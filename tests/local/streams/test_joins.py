@@ -8,13 +8,11 @@ import boto3
 import pytest
 
 from admin.control.key_conversion import jobs
-from catalog.cluster_version import Version
 from catalog.triggers.rows import MappingRow
 from datamodel.errors import TrimmedDataAccessError
 from quorate.testing import local
 from router.context import RequestContext
 from router.operations.global_tables import create_global_table
-from runtime.cluster.catalog_view import CatalogView
 from tests.local.backups.bucket_jobs import settle
 from tests.local.backups.everything import outside, served
 from tests.local.backups.test_archives import DAY, passes_until
@@ -317,16 +315,13 @@ async def test_a_table_that_has_got_items_since_the_check_keeps_its_order_and_do
 
 
 @on_loop
-async def test_scans_are_refused_until_an_upgrade_has_ended_and_then_have_only_keys(tmp_path):
-    def is_upgrading(_view, version):
-        return version < Version.HIDDEN_KEYS
-
+async def test_scans_are_refused_until_the_commit_point_and_then_have_only_keys(tmp_path):
     async with joiner(tmp_path) as table:
         db = table.db
-        with mutated([(CatalogView, "is_at_least", is_upgrading)]):
+        with mutated([(jobs, "_why_unsettled", lambda *_: "the test holds it")]):
             await db.call("CreateGlobalTable", THERE, **GROUP)
             await table.put(1)
-            await table.cluster.until(lambda view: "the upgrade has not ended" in str(view.jobs))
+            await table.cluster.until(lambda view: "the test holds it" in str(view.jobs))
             with pytest.raises(Refused, match="ServiceUnavailable"):
                 await db.on_table("Scan", Limit=4)
         await table.converted()

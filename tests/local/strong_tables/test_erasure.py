@@ -16,7 +16,6 @@ from admin.control.conversions import handover
 from admin.control.erasures.eraser import Eraser
 from admin.control.erasures.strong_tables import Courier
 from admin.control.strong_tables.conversion import entering, leaving
-from catalog.cluster_version import Version
 from catalog.strong_tables.archives import is_staging
 from cli.backups.running import run
 from cli.connecting.connection import AdminTarget
@@ -378,25 +377,6 @@ async def test_an_erasure_and_a_conversion_refuse_each_other(stays_strong):
             with pytest.raises(Failed, match="changing its MultiRegionConsistency"):
                 await all_.erase(HERE, f"--partition-key={KEPT[0]}", "--max-items=1")
         assert await db.keys(ConsistentRead=True) == KEPT
-
-
-@pytest.mark.parametrize("stays_strong", [False, True])
-@on_loop
-async def test_the_stretch_cluster_needs_the_cluster_version(monkeypatch, stays_strong):
-    async with filled() as all_:
-        await make_strong(all_.db)
-        if not stays_strong:
-            await all_.make_regional(HERE)
-        view = all_.admin(HERE).stretch.catalog.view
-        real = type(view).is_at_least
-        monkeypatch.setattr(
-            type(view),
-            "is_at_least",
-            lambda asked, version: version < Version.RC3 if asked is view else real(asked, version),
-        )
-        with pytest.raises(Failed, match="the stretch cluster needs the cluster version"):
-            await all_.erase(HERE, PREFIX, "--max-items=2")
-        assert await all_.db.keys() == GONE + KEPT
 
 
 @pytest.mark.parametrize("is_from_rc2", [False, True])

@@ -1,21 +1,19 @@
-"""Whole clusters hide their keys: new disks at once, and old ones after the upgrade, zone by zone."""
+"""Whole clusters hide their keys: new disks at once, and those of 1.0.0rc2, zone by zone."""
 
 from contextlib import contextmanager
 
 import pytest
 
-from admin.control import upgrading
-from catalog.cluster_version import SETTING, Version
-from catalog.rows import SettingRow
 from storagenode.encryption import key_hiding
+from storagenode.encryption.cipher import DiskCipher
 from storagenode.encryption.key_file import decode_key_file
 from storagenode.engines.hidden import conversion
-from storagenode.joining import bootstrap, registration
 from tests.simulation.clusters.copies import call, create
 from tests.simulation.clusters.disk import Machine, SimEngine
 from tests.simulation.encryption.play import HIDING
 from tests.simulation.encryption.scenes import keyed_cluster
 from tests.simulation.patching import mutated
+from tests.support.old_forms import ReadableKeysCipher
 
 TABLE, MARK = "songs", "MARKED-SORT-KEY"
 TAKES_S = 60.0
@@ -85,18 +83,15 @@ def state_of(cluster):
 
 @contextmanager
 def upgraded_cluster(directory, monkeypatch):
-    """Yield a cluster with readable keys and its table. Its version is about to rise."""
+    """Yield a cluster with readable keys and its table. Its nodes are about to hide them."""
     with hiding_cluster(directory) as (world, cluster):
         with monkeypatch.context() as patch:
-            older = SettingRow(SETTING, {"value": int(Version.RC3)})
-            patch.setattr(registration, "raised", lambda _: older)
-            patch.setattr(bootstrap, "NEWEST", Version.RC3)
+            patch.setattr(key_hiding.KeyHiding, "is_due", False)
+            patch.setattr(DiskCipher, "_wrapped", ReadableKeysCipher._wrapped)
             world.run(1.0)
             songs = Songs(cluster, 60)
         assert all(map(shows_keys, cluster.nodes))
         assert not state_of(cluster).is_complete
-        assert "until the upgrade has ended" in str(state_of(cluster).work)
-        monkeypatch.setattr(upgrading, "UPGRADED_S_MIN", 0.0)
         yield world, cluster, songs
 
 

@@ -5,8 +5,6 @@ import pytest
 from admin.control.access.gate import Gate
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
-from proto.replication_pb2 import BeatResponse
-from router.regions import beats
 from tests.simulation.clusters.copies import images_of
 from tests.simulation.erasures.mutations import MUTATIONS
 from tests.simulation.erasures.stage import play
@@ -125,25 +123,6 @@ def test_no_report_calls_the_table_free_before_the_restored_region_has_swept():
         assert ADA not in stage.scan("a", TABLE) | stage.scan("b", TABLE)
 
     play(script, 0, has_store=False)
-
-
-def test_an_update_that_has_reached_a_region_of_1_0_0rc2_is_deleted_there():
-    as_rc2 = (
-        (beats, "BeatResponse", lambda **fields: BeatResponse(**fields | {"cluster_version": 0})),
-        *MUTATIONS["a restored region withholds nothing"],
-    )
-
-    def script(stage):
-        scene = stage.scene
-        restored_with_update(stage)
-        with mutated([(Eraser, "_advance", held)]):
-            scene.mend()
-            scene.until(lambda: ADA in stage.scan("a", TABLE), "not-escaped")
-        scene.until(lambda: stage.is_called_free("a"), "not-erased")
-        stage.check_table(stage.shared)
-
-    with mutated(as_rc2):
-        play(script, 0, has_store=False)
 
 
 def test_an_erasure_and_the_filling_of_a_replica_do_not_wait_for_each_other():

@@ -7,13 +7,13 @@ import pytest
 
 from admin.control.status.health import DEAD_AWAITED_S
 from admin.control.status.processes import SILENT_S, STARTING_S, STOPPED_SHOWN_S
-from catalog.cluster_version import NEWEST, SETTING
+from catalog.cluster_version import NEWEST, OLDEST, SETTING
 from catalog.strong_tables.troubles import UNREACHABLE
 from cli.operating.wholeness import lacking
 from proto import admin_pb2
 from proto.wire.inspection_messages import ProcessHeartbeat
 from proto.wire.messages import Hello
-from proto.wire.releases import RELEASE
+from proto.wire.releases import PREVIOUS_RELEASE, RELEASE
 from storagenode.serving import roster
 from tests.unit.admin.fakes import NODES
 from tests.unit.admin.test_cluster_status import REPORTS, ROWS, status
@@ -33,12 +33,14 @@ class Scene:
         self.wait(60)
 
     def start(self, name, role="router", *, is_old=False, is_ready=True):
-        release = {"release": "1.0.0rc2"} if is_old else {"release": RELEASE, "newest": NEWEST}
-        hello = Hello(1, "c", role, f"{name}.{self.now}", name, "az1", **release)
+        release, newest = (PREVIOUS_RELEASE, OLDEST) if is_old else (RELEASE, NEWEST)
+        hello = Hello(
+            1, "c", role, f"{name}.{self.now}", name, "az1", release=release, newest=newest
+        )
         link = SimpleNamespace(peer=hello, beat=ProcessHeartbeat(0.25, is_ready, False))
         for each in self.rosters:
             each.accept(link)
-        self.beating += [link] * (not is_old)
+        self.beating.append(link)
         self.wait(0)
         return link
 
@@ -159,14 +161,13 @@ def test_a_silent_process_is_dead_although_its_links_are_up(scene):
     assert scene.seen() == (False, ["r dead"])
 
 
-@pytest.mark.parametrize(("is_old", "state"), [(False, "stopped"), (True, "gone")])
-def test_a_process_that_may_have_stopped_in_order_is_no_fault(scene, is_old, state):
-    link = scene.start("r", is_old=is_old)
+def test_a_process_that_has_stopped_in_order_is_no_fault(scene):
+    link = scene.start("r")
     scene.wait(100)
     assert scene.seen() == (True, ["r up"])
-    scene.end(link, in_order=not is_old)
+    scene.end(link, in_order=True)
     scene.wait(STOPPED_SHOWN_S - 1)
-    assert scene.seen() == (True, [f"r {state}"])
+    assert scene.seen() == (True, ["r stopped"])
     scene.wait(1)
     assert scene.seen() == (True, [])
 
@@ -229,8 +230,8 @@ def test_a_half_done_upgrade_is_named_and_is_no_fault(scene):
     scene.start("old", is_old=True)
     for each in scene.reports:
         each.versions.newest = NEWEST
-        each.versions.older.add(role="router", name="old", release="1.0.0rc2")
+        each.versions.older.add(role="router", name="old", release=PREVIOUS_RELEASE)
     found = scene.status(rows=[row for row in ROWS if getattr(row, "name", "") != SETTING])
     (problem,) = found.health.problems
     assert (found.is_healthy, problem.cause) == (True, "an upgrade is half done")
-    assert "router old runs 1.0.0rc2" in problem.detail
+    assert f"router old runs {PREVIOUS_RELEASE}" in problem.detail

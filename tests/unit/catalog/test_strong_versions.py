@@ -23,21 +23,21 @@ LATER = "2026-02-02T00:00:00.000"
 
 
 @pytest.mark.parametrize(
-    ("own", "known", "has_versions", "winner"),
+    ("own", "known", "gives_version", "winner"),
     [
         ((6, 0), (5, 35), True, (6, 0)),
         ((5, 0), (6, 35), True, (6, 35)),
         ((5, 35), (6, 0), True, (6, 0)),
         ((5, 7), (5, 35), True, (5, 35)),
         ((0, 0), (1, 35), False, (1, 35)),
-        ((0, 0), (0, 35), False, (0, 0)),  # a router of 1.0.0rc2 has switched it off
+        ((0, 0), (0, 35), False, (0, 0)),  # a router of 1.0.0rc2 had switched it off
         ((0, 7), (0, 7), False, (0, 7)),
         ((0, 7), (0, 7), True, (1, 7)),
         ((0, 0), (0, 0), True, (0, 0)),
     ],
 )
-def test_the_newer_value_wins(own, known, has_versions, winner):
-    assert newer(Versioned(*own), Versioned(*known), has_versions=has_versions) == winner
+def test_the_newer_value_wins(own, known, gives_version, winner):
+    assert newer(Versioned(*own), Versioned(*known), gives_version=gives_version) == winner
 
 
 def test_a_change_is_newer_than_all_that_is_known_whatever_the_clock_says():

@@ -15,13 +15,12 @@ from proto import admin_pb2, admin_pb2_grpc
 
 
 class Admin(admin_pb2_grpc.AdminServiceServicer, admin_pb2_grpc.DiscoveryServicer):
-    def __init__(self, cluster_id="ours", *, is_ready=True, greets=True, loses_answer=False):
+    def __init__(self, cluster_id="ours", *, is_ready=True, loses_answer=False):
         self.hello = admin_pb2.HelloResponse(cluster_id=cluster_id, is_ready=is_ready)
         self.changes, self._loses_answer = 0, loses_answer
         self._server = grpc.server(futures.ThreadPoolExecutor(1))
         admin_pb2_grpc.add_AdminServiceServicer_to_server(self, self._server)
-        if greets:
-            admin_pb2_grpc.add_DiscoveryServicer_to_server(self, self._server)
+        admin_pb2_grpc.add_DiscoveryServicer_to_server(self, self._server)
         self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
         self._server.start()
 
@@ -90,11 +89,11 @@ def test_dead_and_silent_admins_are_passed_over(start, port, monkeypatch):
 
 
 def test_a_ready_admin_is_preferred_and_any_other_will_do(start, port):
-    cut_off, old, ready = start(is_ready=False), start(greets=False), start()
-    assert _pause(cut_off, old, ready) == 0
-    assert (cut_off.changes, old.changes, ready.changes) == (0, 0, 1)
-    assert _pause(cut_off, old) == _pause(port(), cut_off) == 0
-    assert (cut_off.changes, old.changes) == (1, 1)
+    cut_off, ready = start(is_ready=False), start()
+    assert _pause(cut_off, ready) == 0
+    assert (cut_off.changes, ready.changes) == (0, 1)
+    assert _pause(port(), cut_off) == 0
+    assert cut_off.changes == 1
 
 
 def test_all_admins_are_named_if_none_answers(port, monkeypatch, capsys):
@@ -133,16 +132,6 @@ def test_a_command_goes_on_only_with_an_admin_of_the_same_cluster(start):
     with pytest.raises(DifferentClusters):
         _change(target)
     assert (first.changes, second.changes, late.changes) == (1, 1, 0)
-
-
-def test_a_command_stays_with_an_admin_that_cannot_name_its_cluster(start):
-    first, second = start(greets=False), start(greets=False)
-    target = AdminTarget(AdminList([first.address, second.address]))
-    _change(target)
-    first.stop()
-    with pytest.raises(grpc.RpcError):
-        _change(target)
-    assert (first.changes, second.changes) == (1, 0)
 
 
 @pytest.mark.parametrize("listed", ["a:1,b", "a:1,b:x", ","])

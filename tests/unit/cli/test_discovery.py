@@ -52,7 +52,7 @@ class Servers:
             held.listen()
         return f"http://127.0.0.1:{held.getsockname()[1]}"
 
-    def admin(self, *urls, has_tls=False, is_old=False):
+    def admin(self, *urls, has_tls=False):
         class Admin(admin_pb2_grpc.DiscoveryServicer):
             def Endpoints(self, request, context):  # noqa: N802  # named by the schema
                 return admin_pb2.EndpointsResponse(
@@ -60,8 +60,7 @@ class Servers:
                 )
 
         server = grpc.server(futures.ThreadPoolExecutor(1))
-        if not is_old:
-            admin_pb2_grpc.add_DiscoveryServicer_to_server(Admin(), server)
+        admin_pb2_grpc.add_DiscoveryServicer_to_server(Admin(), server)
         if has_tls:
             credentials = CertificateFolder(self.certs / "admin").server_credentials()
             port = server.add_secure_port("127.0.0.1:0", credentials)
@@ -125,7 +124,5 @@ def test_an_admin_without_tls_is_heeded_only_within_this_machine(servers, monkey
 
 
 def test_an_admin_that_tells_nothing_leaves_a_next_step(servers):
-    with pytest.raises(CommandFailed, match="too old to tell the endpoint: give --endpoint-url"):
-        _discover(servers.admin(is_old=True))
     with pytest.raises(CommandFailed, match=r"finds no router.*give --endpoint-url"):
         _discover(servers.admin())

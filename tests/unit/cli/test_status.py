@@ -178,7 +178,6 @@ def test_a_programs_view():
 def test_an_empty_answer():
     text = render_status(admin_pb2.ClusterStatusResponse())
     assert "cluster (not formed yet): NOT HEALTHY" in text
-    assert "the admin runs 1.0.0rc2" in text, "only that release gives no verdict"
     assert status_as_dict(admin_pb2.ClusterStatusResponse(), None)["tables"] == []
 
 

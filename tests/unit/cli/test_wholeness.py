@@ -11,8 +11,8 @@ from cli.operating import wholeness
 from proto import admin_pb2
 
 
-def sound(nodes=3, replicas=3, **changes):
-    status = admin_pb2.ClusterStatusResponse(is_catalog_current=True, is_healthy=True)
+def sound(nodes=3, replicas=3, *, is_whole=True, **changes):
+    status = admin_pb2.ClusterStatusResponse(is_catalog_current=True, health={"is_whole": is_whole})
     for n in range(nodes):
         status.nodes.add(name=f"n{n}", is_current=True, is_reachable=True, assigned_replicas=1)
     partition = status.partitions.add(group=4, table_id=7, table_name="t", leader_node_id="n0.a")
@@ -55,7 +55,7 @@ def without_leader():
         (sound(), ""),
         (sound(nodes=1, replicas=1), ""),
         (sound(is_catalog_current=False), "the catalog does not answer"),
-        (sound(is_healthy=False), "not healthy"),
+        (sound(is_whole=False), "not healthy"),
         (sound(replicas=2), "table t (group 4): 2 of 3 replicas"),
         (without_leader(), "table t (group 4): no leader, so some writes and strong reads fail"),
         (with_replica(role="unreachable"), "table t (group 4): the replica on n2 is unreachable"),
@@ -176,7 +176,7 @@ def test_a_refused_key_is_tried_again_only_for_a_while(monkeypatch):
 
 def working(kind="rebuild", **fields):
     status = with_replica(role="unreachable")
-    status.is_healthy = False
+    status.health.is_whole = False
     status.work.add(kind=kind, node_name="n2", unit="items", done=1, total=4, **fields)
     return status
 

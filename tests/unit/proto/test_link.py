@@ -15,14 +15,17 @@ from proto.wire import link as link_module
 from proto.wire.frames import FrameReader, encode_frames
 from proto.wire.link import LinkDialer, serve_links
 from proto.wire.messages import PUT, Action, Discover, Get, Hello, Refused, Value, Values, Write
+from proto.wire.releases import PREVIOUS_RELEASE, RELEASE
 from tests.support.stalls import without_stalls
 from tests.support.waiting import until
 
 
 def hello(name: str, cluster: str = "c") -> Hello:
-    return Hello(
-        1, cluster, "test", f"{name}.1", name, "az1", release=quorate.__version__, newest=NEWEST
-    )
+    return Hello(1, cluster, "test", f"{name}.1", name, "az1", release=RELEASE, newest=NEWEST)
+
+
+def test_processes_name_the_packages_release_or_the_next_one():
+    assert quorate.__version__ in (PREVIOUS_RELEASE, RELEASE)
 
 
 class Recorder:
@@ -85,10 +88,16 @@ def test_one_turn_is_one_frame_and_order_holds():
 
 @pytest.mark.parametrize(
     ("rest", "is_up"),
-    [([], False), ([[], 0], False), ([[], 0, "1.0.0rc2"], True)],
-    ids=["0.17.5", "1.0.0rc1", "1.0.0rc2"],
+    [
+        ([], False),
+        ([[], 0], False),
+        ([[], 0, "1.0.0rc2"], False),
+        ([[], 0, "1.0.0rc3", 3], False),
+        ([[], 0, "1.0.0rc3", 4], True),
+    ],
+    ids=["0.17.5", "1.0.0rc1", "1.0.0rc2", "a build before 1.0.0rc3", "1.0.0rc3"],
 )
-def test_a_peer_from_before_1_0_0rc2_is_refused_with_advice(caplog, rest, is_up):
+def test_a_peer_from_before_1_0_0rc3_is_refused_with_advice(caplog, rest, is_up):
     fields = [1, 1, "c", "router", "r.1", "r", "az1", "", "", 0, 0, "", "", *rest]
 
     async def scenario():
@@ -96,7 +105,7 @@ def test_a_peer_from_before_1_0_0rc2_is_refused_with_advice(caplog, rest, is_up)
         server, address = await start(echo)
         reader, writer = await asyncio.open_connection(*address.split(":"))
         ((theirs,),) = FrameReader().feed(await reader.read(1000))
-        assert theirs.release == quorate.__version__
+        assert theirs.release == RELEASE
         writer.writelines(encode_frames([fields, Get(1, 0, b"k", True)]))
         with suppress(ConnectionError):
             assert bool(await reader.read(1000)) is is_up

@@ -7,6 +7,7 @@ from dataclasses import replace
 import grpc
 import msgspec
 
+from catalog.cluster_version import OLDEST
 from catalog.rows import JobRow, PartitionRow, ReplicaRow
 from catalog.stored_rows import row_item
 from catalog.tables.table_descriptions import initial_partitions
@@ -36,7 +37,10 @@ def elsewhere(table=None, item_count=0, targets=()):
     description = b"" if table is None else msgspec.json.encode(row_item(table))
     targets = [msgspec.json.encode(target) for target in targets]
     return lambda _: DescribeTableResponse(
-        description=description, item_count=item_count, scalable_targets=targets, cluster_version=2
+        description=description,
+        item_count=item_count,
+        scalable_targets=targets,
+        cluster_version=OLDEST,
     )
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from catalog.cluster_version import NEWEST
 from catalog.dax.rows import DaxConfiguration
 from catalog.identities.rows import User
 from catalog.triggers.rows import DestinationRow, FunctionRow, MappingRow
@@ -59,6 +60,7 @@ async def test_a_backup_verifies_restores_and_says_what_it_does_not_hold(tmp_pat
         assert ("release 0.8.0 or older holds none" in ran.out) == (version == 1)
         view = new.admin.catalog.view
         assert table_names(view) == TABLES
+        assert view.cluster_version == NEWEST, "a backup takes no version back"
         for name in TABLES:
             assert await new.keys(name) == ["first"]
         assert [each.name for each in view.rows(User).values()] == ["alice"]

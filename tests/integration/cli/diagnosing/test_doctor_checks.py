@@ -12,7 +12,7 @@ from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
 from admin.control.monitoring.limits import Usage
-from catalog.cluster_version import NEWEST
+from catalog.cluster_version import NEWEST, OLDEST
 from catalog.strong_tables.troubles import UNREACHABLE
 from cli.diagnosing import parser
 from cli.diagnosing.doctor.checklist import judge_cluster, judge_machine
@@ -68,6 +68,7 @@ def sound():
         )
     facts = CatalogFacts(
         cluster_version=NEWEST,
+        newest_version=NEWEST,
         is_healthy=True,
         health=admin_pb2.Health(summary="all is served").SerializeToString(),
         is_encrypted=True,
@@ -165,8 +166,9 @@ FAULTS = [
     (catalog(tables=(replace(TABLE, has_recovery=False),)), "recovery", "", "is off"),
     (catalog(tables=(replace(TABLE, trouble="full"),)), "recovery", "", "no progress"),
     (catalog(tables=(replace(TABLE, unverified_s=3 * DAY_S),)), "recovery", "", "not verified"),
-    (catalog(cluster_version=1), "version", "", "can still be undone"),
-    (catalog(cluster_version=1, version_waits_for=()), "version", "", "is rising now"),
+    (catalog(cluster_version=OLDEST, version_waits_for=("a",)), "version", "", "can still be undone"),
+    (catalog(cluster_version=OLDEST, newest_version=OLDEST), "version", "", "can still be undone"),
+    (catalog(cluster_version=OLDEST), "version", "", "is rising now"),
     (catalog(tables=(replace(TABLE, is_protected=False),)), "deletion-protection", "", "1 table"),
     (catalog(stretch_troubles=(UNREACHABLE,)), "strong-tables", "", "does not answer"),
     (catalog(usages=(Usage("backups", 16_000, 20_000),)), "limits", "", "16000 are used"),

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from admin.control.backups.past import service
 from cli.base.failures import CommandFailed
 from cli.rewinding import running
 from cli.rewinding.report import shown
@@ -330,7 +329,7 @@ def test_it_needs_update_item_and_only_the_chosen_partition_keys(orders):
     assert orders.stored() == orders.record
 
 
-def test_slips_change_nothing_and_do_not_succeed(orders, monkeypatch):
+def test_slips_change_nothing_and_do_not_succeed(orders):
     before = orders.now()
     orders.write(A, total=0)
     for arguments, code, text in (
@@ -342,10 +341,4 @@ def test_slips_change_nothing_and_do_not_succeed(orders, monkeypatch):
     ):
         ran = orders.served.quorate("rewind", orders.name, "--to", before, *arguments, "--yes")
         assert (ran.code, text in ran.out + ran.err) == (code, True), ran
-    real = service._change  # as an admin of 1.0.0rc2, which does not know the request's attribute
-    monkeypatch.setattr(
-        service, "_change", lambda schema, named, _, of: real(schema, named, "", of)
-    )
-    orders.rewind(before, *TOTAL, "--yes", code=1)
-    assert "Upgrade it" in orders.report["failure"]
     assert orders.stored() == orders.record

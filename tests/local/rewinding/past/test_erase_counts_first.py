@@ -14,7 +14,6 @@ from admin.control.erasures.eraser import Eraser
 from cli.erasing import running
 from cli.operating.partitions import Failed, ask_admin
 from proto.admin_pb2 import EraseRequest
-from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.table_client import TableClient
 from tests.conformance.tables import create_request
 from tests.local.permissions.harness import ACCOUNT, allow
@@ -149,9 +148,6 @@ def test_the_admin_itself_refuses_a_request_without_the_amount_or_before_the_upg
     with pytest.raises(Failed, match="more than the 6 "):
         call(served, **fields, max_items=6)
     assert call(served, **fields, max_items=7, only_checks=True).erasure_id == ""
-    monkeypatch.setattr(CatalogView, "is_at_least", lambda *_: False)
-    with pytest.raises(Failed, match="finish the upgrade"):
-        call(served, **fields, max_items=7)
 
 
 def test_only_who_may_read_the_items_gets_a_count(served, caplog):

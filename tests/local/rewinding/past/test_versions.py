@@ -107,7 +107,6 @@ def test_versions_that_share_a_microsecond_have_times_of_their_own():
         (100, DeletionCauses(expiry_since_us=100_000_000), False, "caller"),
         (100, DeletionCauses(expiry_since_us=100_000_001), False, "caller_or_expiry"),
         (101, DeletionCauses(expiry_since_us=100_000_001), False, "caller"),
-        (100, None, False, None),  # an admin of 1.0.0rc2
     ],
 )
 def test_the_cause_of_a_deletion(expires_s, causes, is_foreign, cause):

@@ -1,21 +1,19 @@
-"""A transaction is repeated in other words, or while routers go over to digests of meaning: it is done once."""
+"""A transaction is repeated in other words, or after its spelling's digest was stored: it is done once."""
 
-from unittest import mock
+from contextlib import nullcontext
 
 import pytest
 
-from catalog.cluster_version import NEWEST, Version
 from proto.wire.messages import OutcomeUnknown
 from proto.wire.transaction_messages import DECIDE, JOINT
 from router.routing.joint_routes import JointRoutes
-from router.transactions.identities import RequestIdentity
-from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.patching import no
 from tests.simulation.scenes.counters import Counters, place
 from tests.support.clients.environment import error_code
+from tests.support.old_forms import spelled_digests
 
 MISMATCH = "IdempotentParameterMismatchException"
-OLD, WAITING, NEW = "1.0.0rc2", "new, before the version rises", "new"
+OLD, NEW = "1.0.0rc2", "new"
 
 
 def send(counters: Counters, router: str, token: str, tags: str) -> str:
@@ -23,17 +21,7 @@ def send(counters: Counters, router: str, token: str, tags: str) -> str:
     values = {":one": {"N": "1"}, ":tags": {"SS": list(tags)}}
     update = {"UpdateExpression": "ADD n :one, tags :tags", "ExpressionAttributeValues": values}
     items = [{"Update": place(name) | update} for name in (counters.high, counters.low)]
-    view = counters.router.product.catalog.view
-    version, real = NEWEST if router == NEW else Version.RC2, CatalogView.is_at_least
-    tries_other = no if router == OLD else RequestIdentity.tries_other
-    with (
-        mock.patch.object(
-            CatalogView,
-            "is_at_least",
-            lambda self, least: version >= least if self is view else real(self, least),
-        ),
-        mock.patch.object(RequestIdentity, "tries_other", tries_other),
-    ):
+    with spelled_digests() if router == OLD else nullcontext():
         status, body = counters.call(
             "TransactWriteItems", {"TransactItems": items, "ClientRequestToken": token}
         )
@@ -49,9 +37,7 @@ def test_a_repeat_after_a_lost_answer_is_done_once(counters, monkeypatch, decisi
     def lose_answer(request, on_answer):
         counters.send(request, lambda _: on_answer(OutcomeUnknown(request.id, "lost")))
 
-    # No router of 1.0.0rc2 is left once the version has risen, but a new one may not know of the rise yet.
-    pairs = [(OLD, WAITING), (WAITING, OLD), (OLD, NEW), (WAITING, NEW), (NEW, WAITING), (NEW, NEW)]
-    for count, (first, second) in enumerate(pairs, 2):
+    for count, (first, second) in enumerate([(OLD, NEW), (NEW, NEW)], 2):
         token = str(count)
         counters.takers[decision] = lose_answer
         assert send(counters, first, token, "ab") == "InternalServerError"

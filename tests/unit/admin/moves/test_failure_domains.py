@@ -122,7 +122,7 @@ def status_of(names, homes, down=()):
         nodes=nodes,
         partitions=partitions,
         is_catalog_current=True,
-        is_healthy=not down,
+        health={"is_whole": not down},
         placement_notes=placement_notes(nodes, partitions, FailureDomain.HOST),
     )
 

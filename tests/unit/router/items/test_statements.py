@@ -4,8 +4,6 @@ from itertools import permutations
 
 import pytest
 
-from catalog.cluster_version import SETTING, Version
-from catalog.rows import SettingRow
 from datamodel.items.local_indexes import LocalIndex
 from proto.wire.messages import Query, Unavailable, Write, WrongPartition
 from tests.unit.router.harness import Harness, table
@@ -186,7 +184,7 @@ def test_so_many_columns_that_they_are_picked_by_the_router(hashed):
         ("pk = 'o' AND sk IN (4, 0) ORDER BY sk DESC", "o4 o0"),
         ("pk = 'o' AND (sk = 1 OR sk > 3)", "o1 o4"),
         ("pk = 'o' AND sk = 1 AND v = 'no'", ""),
-        ("pk IN ['p', 'o'] AND sk < 1", "p0 o0"),
+        ("pk IN ['p', 'o'] AND sk < 1", "o0 p0"),
         ("pk IN ['o', 'p'] AND sk < 2 ORDER BY pk DESC, sk ASC", "p0 p1 o0 o1"),
         ("pk IN ['p', 'o'] AND sk < 2 ORDER BY pk, sk", "o0 o1 p0 p1"),
         ("pk = 'o' AND sk = 1 OR pk = 'p' AND sk = 2", "o1 p2"),
@@ -238,14 +236,10 @@ def rest_of(harness, token):
     return found + rest_of(harness, page["NextToken"]) if "NextToken" in page else found
 
 
-def test_a_read_keeps_its_order_when_the_cluster_version_rises(hashed):
-    """These tokens are also the samples of their formats. 1.0.0rc2 makes and reads the first."""
+def test_a_read_keeps_the_order_in_which_it_began(hashed):
+    """These tokens are also the samples of their formats. 1.0.0rc2 has made the first."""
     listed = "WzEsImY4ZTZmZWFkZTY0MWMxZjc1ZjU1NDBkNjYwYTdjNjY4Iix7InBrIjp7IlMiOiJjIn19XQ=="
     ordered = "kwPZIGY4ZTZmZWFkZTY0MWMxZjc1ZjU1NDBkNjYwYTdjNjY4gaJwa4GhU6Fh"
-    first = run(hashed, LISTED, Limit=1)
-    assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "c"}}], listed)
-    assert rest_of(hashed, ordered) == "bc", "another router may know the version sooner"
-    hashed.catalog.change([SettingRow(SETTING, {"value": int(Version.RC3_FINAL)}, 1)])
     first = run(hashed, LISTED, Limit=1)
     assert (first["Items"], first["NextToken"]) == ([{"pk": {"S": "a"}}], ordered)
     assert (rest_of(hashed, listed), rest_of(hashed, ordered)) == ("ab", "bc")
@@ -566,7 +560,7 @@ def indexed():
     [
         ("WHERE pk = 'o'", "o3 o2 o1 o0"),
         ("WHERE pk = 'o' AND n > 7 ORDER BY n DESC", "o0 o1"),
-        ("WHERE pk IN ['p', 'o'] AND n = 7", "p2 o2"),
+        ("WHERE pk IN ['p', 'o'] AND n = 7", "o2 p2"),
         ("WHERE pk = 'o' AND n IN (6, 9)", "o3 o0"),
     ],
 )

@@ -6,12 +6,11 @@ How transactions are carried out under faults is the simulation's to show; wrong
 import asyncio
 import gc
 import json
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 
-from catalog.cluster_version import SETTING, Version
-from catalog.rows import SettingRow
 from datamodel.errors import InternalServerError
 from proto.wire.messages import (
     ActionResult,
@@ -44,6 +43,7 @@ from router.transactions.partition_requests import ask_partition
 from router.transactions.read_coordinator import INTENT_PAUSES_S
 from router.transactions.write_coordinator import ATTEMPTS_MAX
 from runtime.cluster.catalog import CatalogUnavailable
+from tests.support.old_forms import spelled_digests
 from tests.unit.router.harness import Harness, partitions, table
 
 CONFLICT = "Transaction is ongoing for the item"
@@ -309,18 +309,17 @@ def test_what_partitions_are_told_of_a_token(harness):
 
 
 @pytest.mark.parametrize(
-    ("version", "digests"),
+    ("release", "digests"),
     [
-        (Version.RC2, ["c62c61a110930ca0aed3f2b09a68eb30", "4ff4a768d1784c5458caa961aaaa0ad0"]),
+        (spelled_digests, ["c62c61a110930ca0aed3f2b09a68eb30", "4ff4a768d1784c5458caa961aaaa0ad0"]),
         (
-            Version.RC3_FINAL,
+            nullcontext,
             ["ff2602e4d0485954800fe7e2d43e4dab", "96f9da116526ae03bc100d3872dfb263"],
         ),
     ],
 )
-def test_stored_digests_stay_as_each_release_made_them(harness, version, digests):
+def test_stored_digests_stay_as_each_release_made_them(harness, release, digests):
     """Otherwise a request that is repeated across an upgrade would be refused."""
-    harness.catalog.change([SettingRow(SETTING, {"value": int(version)}, 1)])
     update = {
         "TableName": "Things",
         "Key": {"pk": {"S": "b"}},
@@ -329,12 +328,15 @@ def test_stored_digests_stay_as_each_release_made_them(harness, version, digests
         "ExpressionAttributeNames": {"#x": "x"},
         "ExpressionAttributeValues": {":n": {"N": "1.0"}},
     }
-    transact(harness, put("a", x={"SS": ["q", "p"]}), {"Update": update}, ClientRequestToken="t")
     statements = [
         {"Statement": "INSERT INTO Things VALUE {'pk': 'c'}"},
         {"Statement": "UPDATE Things SET x = <<2, 1>> WHERE pk = 'a' AND y IS MISSING"},
     ]
-    harness.ok("ExecuteTransaction", TransactStatements=statements, ClientRequestToken="u")
+    with release():
+        transact(
+            harness, put("a", x={"SS": ["q", "p"]}), {"Update": update}, ClientRequestToken="t"
+        )
+        harness.ok("ExecuteTransaction", TransactStatements=statements, ClientRequestToken="u")
     decisions = [r.step for r in harness.storage.requests if r.step.kind == DECIDE]
     assert [step.digest.hex() for step in decisions] == digests
 

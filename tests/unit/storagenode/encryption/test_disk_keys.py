@@ -128,11 +128,9 @@ def test_after_a_start_a_table_can_be_written_and_copied_before_it_can_be_read(d
     assert keys.cipher.decrypt(KEYED, keys.cipher.encrypt(KEYED, sent), False) == RECORD
 
 
-def test_a_disk_that_hides_its_keys_wraps_the_items_of_a_table_even_while_that_is_locked(keys):
-    cipher, bare = keys.cipher, keys.cipher.encrypt(KEYED, RECORD)
+def test_a_disk_wraps_the_items_of_a_table_even_while_that_is_locked(keys):
+    cipher, bare = keys.cipher, keys.cipher.export(KEYED, keys.cipher.encrypt(KEYED, RECORD), False)
     assert bare.startswith(TABLE_MARK)
-    assert cipher.convert(KEYED, bare) is None
-    cipher.hides_keys = True
     assert cipher.convert(KEYED, bare).startswith(WRAPPED_MARK)
 
     apply(keys, order(FIRST, is_locked=True))
@@ -298,8 +296,11 @@ def test_a_bulk_write_stores_nothing_under_a_key_that_was_replaced_between_its_s
         asyncio.get_running_loop().call_soon(*replace_keys)
         await engine.write_bulk(BULK)
 
-    oldest = keys.cipher.encrypt(KEYED, RECORD)[:16]
+    def head(key, value):
+        return keys.cipher.export(key, value, False)[:16]
+
+    oldest = head(KEYED, keys.cipher.encrypt(KEYED, RECORD))
     clock.run(scenario())
-    newest = keys.cipher.encrypt(KEYED, RECORD)[:16]
+    newest = head(KEYED, keys.cipher.encrypt(KEYED, RECORD))
     assert newest != oldest
-    assert {value[:16] for _, value in stored.iterate(KEYED, OTHER)} == {newest}
+    assert {head(*each) for each in stored.iterate(KEYED, OTHER)} == {newest}

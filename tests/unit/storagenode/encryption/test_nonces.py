@@ -48,6 +48,8 @@ def test_two_continuations_of_a_node_share_no_nonce(way, has_table_key):
     for each in (with_its_memory(cipher), with_its_memory(cipher), cipher):
         values += WAYS[way](each) + WAYS[way](each)
     assert len(set(values)) == len(values)
+    values = [cipher._unwrapped(KEY, each) for each in values]  # the table key's own nonces
+    assert len(set(values)) == len(values)
     mark = TABLE_MARK if has_table_key and way != "a block" else NODE_MARK
     for value in values:
         assert value.startswith(mark)
@@ -59,7 +61,7 @@ def test_a_batch_draws_once_and_only_when_it_has_all_its_values():
     cipher = new_cipher(has_table_key=True, random_bytes=lambda n: events.append(n) or n * b"\xff")
     events.clear()
     stored = cipher.encrypt_all(events.append("a value") or (KEY, RECORD) for _ in range(3))
-    assert events == [*3 * ["a value"], 12]
+    assert events == [*3 * ["a value"], 12, *3 * [12]]  # the last three wrap one value each
     assert len(set(stored)) == 3  # also from the highest draw
 
 

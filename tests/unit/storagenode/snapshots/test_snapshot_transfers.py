@@ -12,7 +12,7 @@ from datamodel.items.key_encoding import table_range
 from datamodel.items.stored_items import pack_record
 from proto import control_pb2
 from runtime.encryption import key_pairs
-from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
+from storagenode.encryption.cipher import WRAPPED_MARK, DiskCipher
 from storagenode.engines.engine import DATA, TOMBSTONES, expiry_key, token_key
 from storagenode.replicas.log_entries import AppliedState
 from storagenode.replicas.versions import tombstone_record
@@ -104,7 +104,7 @@ def test_records_under_a_table_key_are_compared_and_never_travel_plain(tmp_path,
         worlds[-1].engine.write([(DATA + start + b"k", pack_record(b'{"pk"}', 6, 1, 11))])
     worlds[0].lead()
     theirs, ours = (records(each.engine.stored) for each in worlds)
-    assert all(value.startswith(TABLE_MARK) for value in theirs.values())
+    assert all(value.startswith(WRAPPED_MARK) for value in theirs.values())
     rig = Transfers(tmp_path, *worlds)
     rig.node.copies.want(rig.replica, rig.replica.status.leader, 0)
     asyncio.run(rig.settle())

@@ -73,8 +73,7 @@ function Health({ cluster, findings }) {
   const tone = levels.includes("bad") ? "bad" : levels.includes("warn") || !cluster.is_healthy ? "warn" : "good";
   const title = !cluster.is_healthy ? "Not healthy" : tone === "good" ? "All is well" : "Something needs attention";
   const alone = cluster.nodes.length === 1 ? " The storage node holds the only copy of the data." : "";
-  // An admin of 1.0.0rc2 sends no summary.
-  const summary = cluster.summary && `${cluster.summary[0].toUpperCase()}${cluster.summary.slice(1)}.${alone}`;
+  const summary = `${cluster.summary[0].toUpperCase()}${cluster.summary.slice(1)}.${alone}`;
   return html`<section class="card">
     <div class="verdict ${tone}" role="status">
       <h2>${title}</h2>
