@@ -41,6 +41,9 @@ class Clock:
                 break
         return stop.is_set()
 
+    def travel(self) -> None:
+        """Take the time of a request's way, which is none on this clock."""
+
     def timing(self) -> Timing:
         """This clock as an `Endpoint` takes it."""
         return Timing(self.now_s, self.monotonic_s, self.wait)

@@ -304,8 +304,11 @@ class _Transport:
         self._service, self._around = service, around
 
     def post(self, headers, body):
+        self._service.clock.travel()
         call = self._service.call_of(headers, body)
-        return self._around(call, partial(self._service.answer, call))
+        answer = self._around(call, partial(self._service.answer, call))
+        self._service.clock.travel()
+        return answer
 
     def close(self):
         """Nothing is open."""

@@ -3,7 +3,7 @@
 import json
 import math
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
@@ -16,22 +16,21 @@ from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
 from cli.copying.switching.running import fall_back, switch
 from cli.copying.switching.stray_writes import StrayWrites
-from tests.support.awkward_source import AwkwardSource, Clock, Quirks
-from tests.support.waiting import wait_until
+from tests.support.awkward_source import AwkwardSource, Quirks
+from tests.support.lockstep import Lockstep
 
-SPEED = 50
-PATIENCE_S = 60.0
-"""Real seconds. The limits on the fast clock are as long, so that a busy machine fails no test."""
+PATIENCE_S = 120.0
+"""How long a test waits for something. Like all times here, these are seconds of the stage's clock."""
+LONG_S = 3000.0
+"""For the limits that are to play no part, although tests let the clock jump."""
 QUIRKS = Quirks(shards=2, empty_pages=2, child_delay_s=0.5)
 REPLICATOR = following.Options(
     parallel=2,
     empty_pages=4,
     enable_stream=True,
-    intervals=following.Intervals(
-        lease_s=8, idle_store_s=1, ready_lag_s=PATIENCE_S * SPEED, siblings_s=1
-    ),
+    intervals=following.Intervals(lease_s=8, idle_store_s=1, ready_lag_s=LONG_S, siblings_s=1),
 )
-OPTIONS = Options(timeout_s=PATIENCE_S * SPEED, quiet_s=0.5, watch_s=0, replicator=REPLICATOR)
+OPTIONS = Options(timeout_s=LONG_S, quiet_s=0.5, watch_s=0, replicator=REPLICATOR)
 KEYS = 30
 
 
@@ -99,10 +98,13 @@ class Application:
 
 
 class Stage:
-    """The old side has the tables, with time to live and deletion protection, and is followed into the new side."""
+    """The old side has the tables, with time to live and deletion protection, and is followed into the new side.
+
+    Inside its `with` statement all threads run in lockstep, and time passes only while the test's thread waits.
+    """
 
     def __init__(self, names=("orders",), seed=0, view="NEW_AND_OLD_IMAGES", quirks=QUIRKS):
-        self.clock, self.names = Clock(SPEED), names
+        self.clock, self.names = Lockstep(("cli.", __package__), seed), names
         self.old, self.new = self.sides = [
             AwkwardSource(seed + number, quirks, self.clock, account=str(number + 1) * 12)
             for number in range(2)
@@ -116,16 +118,23 @@ class Stage:
         self._replicators = []
 
     def __enter__(self):
-        self.follow(self.old, self.new)
+        with ExitStack() as stack:
+            stack.enter_context(self.clock)
+            stack.callback(self.stop_following)
+            self.follow(self.old, self.new)
+            self._stack = stack.pop_all()
         return self
 
-    def __exit__(self, *_):
-        self.stop_following()
+    def __exit__(self, *failure):
+        self._stack.__exit__(*failure)
+
+    def wait_until(self, condition, what):
+        self.clock.wait_until(condition, PATIENCE_S, what)
 
     def follow(self, source, target, **options):
         """Start what `quorate copy --follow` starts, and wait until it is ready."""
         # The switch takes the place of a follower whose lease has run out.
-        intervals = replace(REPLICATOR.intervals, lease_s=PATIENCE_S * SPEED)
+        intervals = replace(REPLICATOR.intervals, lease_s=LONG_S)
         options = replace(REPLICATOR, intervals=intervals, **options)
         for name in self.names:
             stop, failures = threading.Event(), []
@@ -149,7 +158,7 @@ class Stage:
 
             self._replicators.append((stop, threading.Thread(target=run), failures))
             self._replicators[-1][1].start()
-            wait_until(is_ready, PATIENCE_S, f"{name} is ready", 0.005)
+            self.wait_until(is_ready, f"{name} is ready")
 
     def stop_following(self):
         replicators, self._replicators = self._replicators, []
@@ -197,7 +206,7 @@ class Stage:
         )
 
     def await_all(self, side):
-        wait_until(lambda: self.has_all(side), PATIENCE_S, f"{side.url} has every write", 0.005)
+        self.wait_until(lambda: self.has_all(side), f"{side.url} has every write")
 
     def follow_back(self, **options):
         """Show that the new side has everything, and that the old side gets what is written from now on."""

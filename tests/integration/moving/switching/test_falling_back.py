@@ -14,7 +14,6 @@ from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.switching.journal import HOLD
 from datamodel.errors import ValidationError
 from tests.integration.moving.switching.stage import (
-    PATIENCE_S,
     REPLICATOR,
     Killed,
     Stage,
@@ -26,7 +25,6 @@ from tests.integration.moving.switching.stage import (
 from tests.integration.moving.switching.test_crashes import fail_after
 from tests.integration.moving.switching.way_back import WayBack, writes_items
 from tests.support.awkward_source import FRIENDLY
-from tests.support.waiting import wait_until
 
 TABLES = "orders", "users"
 KEY = {"pk": {"S": "cart"}}
@@ -48,10 +46,6 @@ def lost_keys(run):
     return [json.loads(line)["pk"]["S"] for line in run.lines if line.startswith("  {")]
 
 
-def pass_time(stage, seconds):
-    stage.clock.wait(threading.Event(), seconds)
-
-
 @pytest.mark.parametrize("follower", ["running", "paused", "killed", "stopped", "never started"])
 def test_the_follower_is_fenced_and_the_lost_write_is_named_later(follower):
     with Stage(TABLES, quirks=FRIENDLY) as stage, ExitStack() as stack:
@@ -62,7 +56,7 @@ def test_the_follower_is_fenced_and_the_lost_write_is_named_later(follower):
             back = stack.enter_context(WayBack(stage, ignore_late_writes=not is_watched))
             stage.application.write()
             back.await_all()
-            pass_time(stage, 5)
+            stage.clock.sleep(5)
             back.is_killed = follower == "killed"
             if follower == "paused":
                 back.is_awake.clear()
@@ -132,7 +126,7 @@ def test_clients_that_were_moved_by_hand_are_not_overwritten_in_any_table(outage
         back.follow_writes()
         if outage == "pause":
             back.is_awake.clear()
-            pass_time(stage, 2)
+            stage.clock.sleep(2)
         elif outage.endswith("side"):
             getattr(stage, outage[:3]).go_away()
         else:
@@ -140,7 +134,7 @@ def test_clients_that_were_moved_by_hand_are_not_overwritten_in_any_table(outage
         for name in TABLES:
             stage.new.tables[name].put(OLDER)
         stage.old.tables["orders"].put(NEWER)
-        pass_time(stage, 3)
+        stage.clock.sleep(3)
         for side in stage.sides:
             side.go_away(0)
         back.is_awake.set()
@@ -170,7 +164,7 @@ def test_the_write_of_a_killed_follower_is_waited_out_unless_it_has_arrived(has_
 
         with WayBack(stage, once(writes_items, hold)) as back:
             stage.new.tables["orders"].put(OLDER)
-            wait_until(lambda: held, PATIENCE_S, "the write is on its way", 0.005)
+            stage.wait_until(lambda: held, "the write is on its way")
         stage.new.go_away()
         if has_arrived:
             held[0]()
@@ -182,9 +176,9 @@ def test_the_write_of_a_killed_follower_is_waited_out_unless_it_has_arrived(has_
                 thread.start()
                 stack.callback(thread.join)
                 stack.callback(stage.clock.advance, ARRIVAL_S_MAX)
-                wait_until(lambda: "Waiting until" in stage.run.text, PATIENCE_S, "it waits", 0.005)
+                stage.wait_until(lambda: "Waiting until" in stage.run.text, "it waits")
                 stage.clock.advance(ARRIVAL_S_MAX / 2)
-                pass_time(stage, 3)
+                stage.clock.sleep(3)
                 assert stage.application.side is None
             (run,) = runs
         assert (run.code, "Waiting until" in run.text) == (0, not has_arrived), run.text
@@ -301,7 +295,7 @@ def test_whatever_comes_before_no_write_is_taken_for_stray_overwritten_or_lost_u
                 for each in stage.sides:
                     each.go_away(0)
                 back = stack.enter_context(WayBack(stage))
-            pass_time(stage, random.uniform(0, 3))
+            stage.clock.sleep(random.uniform(0, 3))
         stage.old.go_away(0)
         stage.new.go_away()
         application.write()
@@ -340,7 +334,7 @@ def test_an_item_that_the_follower_has_skipped_is_among_the_lost():
         stage.old.refuse("BatchWriteItem", ValidationError("This side takes no such item"))
         stage.new.tables["orders"].put(OLDER)
         stage.follow(stage.new, stage.old, skip_refused=True)
-        wait_until(lambda: stage.row(stage.old).state.skipped_keys, PATIENCE_S, "skipped", 0.005)
+        stage.wait_until(lambda: stage.row(stage.old).state.skipped_keys, "skipped")
         stage.stop_following()
         assert stage.fall_back().code == 0
         assert lost_keys(stage.switch(is_back=True)) == ["cart"]

@@ -1,7 +1,5 @@
 """What a switch carries over, what it notices, and what it refuses."""
 
-import threading
-
 import pytest
 from msgspec.structs import replace
 
@@ -10,9 +8,8 @@ from cli.client.replicator_state import StateTable, SuspectKeys
 from cli.copying.comparing.comparison import Comparison
 from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from datamodel.errors import InternalServerError, ValidationError
-from tests.integration.moving.switching.stage import PATIENCE_S, Stage, asking, once
+from tests.integration.moving.switching.stage import Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
-from tests.support.waiting import wait_until
 
 STRAY = {"pk": {"S": "stray"}}
 
@@ -65,7 +62,7 @@ def test_the_way_back_repeats_nothing_that_was_copied():
             return is_new and stage.application.side is None
 
         def linger(deliver):
-            stage.clock.wait(threading.Event(), 15)
+            stage.clock.sleep(15)
             return deliver()
 
         stage.application.after = lambda event: setattr(stage.application, "write", lambda: None)
@@ -359,7 +356,7 @@ def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():
 def leave_a_write_unanswered(stage):
     refusal = stage.new.refuse("BatchWriteItem", InternalServerError("Failed"), times=1)
     stage.old.tables["orders"].put(STRAY)
-    wait_until(lambda: refusal.hits, PATIENCE_S, "the write has failed", 0.005)
+    stage.wait_until(lambda: refusal.hits, "the write has failed")
     stage.old.tables["orders"].delete(STRAY)
 
 

@@ -14,7 +14,6 @@ from cli.copying.switching.time_to_live import PATIENCE_S as TRYING_S
 from cli.main import build_parser
 from tests.integration.moving.switching.stage import OPTIONS, PATIENCE_S, Stage
 from tests.support.awkward_source import FRIENDLY
-from tests.support.waiting import wait_until
 
 NEVER_ENDING = replace(FRIENDLY, time_to_live_interval_s=float("inf"))
 STORED = '{"step":"done","tables":["orders"],"has_way_back":true,"run":"00","version":1}'
@@ -43,7 +42,7 @@ def attempts(stage):
 
 def await_attempts(stage):
     before = attempts(stage)
-    wait_until(lambda: attempts(stage) > before + 2, PATIENCE_S, "it keeps trying", 0.005)
+    stage.wait_until(lambda: attempts(stage) > before + 2, "it keeps trying")
 
 
 class Command:
@@ -77,7 +76,7 @@ class Command:
                 self.stop.set()
 
     def await_text(self, text):
-        wait_until(lambda: text in self.said.getvalue(), PATIENCE_S, text, 0.005)
+        self.stage.wait_until(lambda: text in self.said.getvalue(), text)
 
 
 def test_a_dry_run_says_that_it_cannot_see_the_pause(stage):

@@ -4,9 +4,8 @@ import pytest
 
 from cli.client.replicator_state import StateTable
 from cli.client.transport import NotSent
-from tests.integration.moving.switching.stage import PATIENCE_S, Stage, once
+from tests.integration.moving.switching.stage import Stage, once
 from tests.support.awkward_source import FRIENDLY
-from tests.support.waiting import wait_until
 
 ODD = {"pk": {"S": "a\0b"}}
 
@@ -70,7 +69,7 @@ def test_falling_back_names_a_skipped_key_among_the_losses():
         stage.follow(stage.new, stage.old, skip_refused=True)
         states = StateTable(stage.old.endpoint())
         token = states.ask_to_drain("orders")
-        wait_until(lambda: states.read("orders").state.drained == token, PATIENCE_S, "a drain")
+        stage.wait_until(lambda: states.read("orders").state.drained == token, "a drain")
         stage.stop_following()
         stage.application.write = lambda: None
         stage.new.go_away()

@@ -9,7 +9,6 @@ from cli.client.replicator_state import StateTable
 from cli.copying.following.replicator import Replicator
 from cli.copying.switching.stray_writes import StrayWrites
 from tests.integration.moving.switching.stage import PATIENCE_S, REPLICATOR, Killed
-from tests.support.waiting import wait_until
 
 WAY_BACK = replace(REPLICATOR, intervals=replace(REPLICATOR.intervals, lease_s=20, ready_lag_s=5))
 
@@ -85,13 +84,11 @@ class WayBack:
                 for each in json.loads(states.read_text(f"{name}:watch"))["shards"].values()
             )
 
-        wait_until(has_passed, PATIENCE_S, "the old stream is watched up to now", 0.005)
+        self._stage.wait_until(has_passed, "the old stream is watched up to now")
 
     def await_all(self):
         stage = self._stage
-        wait_until(
-            lambda: self.failure or stage.has_all(stage.old), PATIENCE_S, "all is back", 0.005
-        )
+        stage.wait_until(lambda: self.failure or stage.has_all(stage.old), "all is back")
         assert not self.failure, self.failure
 
     def follow_writes(self):
