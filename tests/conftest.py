@@ -23,6 +23,7 @@ pytest_plugins = [
     "tests.support.not_run",
     "tests.support.workers.scheduling",
     "tests.support.workers.times",
+    "tests.support.timeouts",
     "tests.support.tools",
     "tests.gates.plugin",
 ]

@@ -1,6 +1,18 @@
-"""Keeps the unit tests from starting processes, each of which costs as much as a hundred of them."""
+"""Keeps the unit tests' loops from real time, and the tests from starting processes.
+
+A process costs as much as a hundred of them.
+"""
 
 import pytest
+
+from tests.support import stalls
+
+
+@pytest.fixture(scope="package", autouse=True)
+def _no_stalls():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("asyncio.events.new_event_loop", stalls.new_loop)  # which `asyncio.run` calls
+        yield
 
 
 @pytest.fixture(scope="package", autouse=True)

@@ -20,11 +20,11 @@ from tests.simulation.engine.thresholds import drawn, drawn_labels
 from tests.simulation.engine.workload import Life, ciphers
 from tests.simulation.options import Violation
 from tests.simulation.patching import rewritten
-from tests.support import thresholds
+from tests.support import own_time, thresholds
 
 LIVES = 6
 LIFE_S_MAX = 120
-"""A process that runs for longer, in real time, hangs."""
+"""A process that computes or sleeps for longer hangs. Its waits for a core do not count."""
 
 
 def main() -> None:
@@ -60,7 +60,16 @@ def _fork(life: Life, history: History) -> int:
         history.pipe = writing
         _live(life, history)
     os.close(writing)
+
+    def abort(reason: str) -> None:
+        history.failure = "hangs", reason
+        os.kill(child, signal.SIGABRT)
+
+    end_limit = own_time.limit(
+        LIFE_S_MAX, abort
+    )  # here, because the child's alarm is what kills it
     history.follow(reading)
+    end_limit()
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
@@ -71,7 +80,7 @@ def _live(life: Life, history: History) -> NoReturn:
         history.record("fail", *found.split(": ", 1))
         os._exit(1)
 
-    faulthandler.dump_traceback_later(LIFE_S_MAX, exit=True)
+    faulthandler.enable()  # shows where it hangs, when it is aborted
     REACHED.clear()
     loop = SimulatedLoop(life.chance("threads"))
     loop.set_exception_handler(lambda _, context: fail(context["exception"]))

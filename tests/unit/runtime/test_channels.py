@@ -19,17 +19,19 @@ PROXY_VARIABLES = ("http_proxy", "https_proxy", "all_proxy", "grpc_proxy")
 
 @asynccontextmanager
 async def serving(make=channels.cluster_server):
-    """A server of a method that answers with what it gets, and of one that sends ten answers in a second."""
-    seen = set()
+    """A server of a method that answers with what it gets, and of one whose ten answers outlast two connections."""
+    seen, has_third = set(), asyncio.Event()
 
     async def echo(request, call):
         seen.add(call.peer())
+        if len(seen) > 2:
+            has_third.set()
         return request
 
     async def count(request, call):
         for number in range(10):
             yield bytes([number])
-            await asyncio.sleep(0.1)
+            await has_third.wait()
 
     server = make()
     methods = {
@@ -143,7 +145,7 @@ def test_clients_connect_anew_and_lose_no_call(monkeypatch):
                 counted = []
 
                 async def follow():
-                    counting = channel.unary_stream("/test/Count")(b"", timeout=10)
+                    counting = channel.unary_stream("/test/Count")(b"")
                     counted.extend([number async for number in counting])
 
                 following = asyncio.create_task(follow())

@@ -42,7 +42,7 @@ def node_in(path: Path, ends: list[int]) -> tuple[StorageNode, DataDirectory]:
         replace=end,
     )
     platform = Platform(
-        now=time.monotonic,
+        now=loop.time,
         wall_clock=time.time,
         random_bytes=secrets.token_bytes,
         registry=CollectorRegistry(),

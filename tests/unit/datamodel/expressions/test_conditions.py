@@ -261,9 +261,9 @@ def test_deep_and_wide_expressions_are_evaluated_within_the_stack():
 def test_searching_a_large_list_many_times_ends_soon(needle):
     item = {"a": {"L": [{"NULL": True}] * 200_000}}
     expression = " OR ".join(["contains(a, :v)"] * 100)
-    started = time.perf_counter()
+    started = time.thread_time()
     assert parse_condition(expression, None).evaluate(item, {":v": needle}) is False
-    assert time.perf_counter() - started < 20
+    assert time.thread_time() - started < 20
 
 
 # --- against a naive reading of the rules -------------------------------------------------------------------

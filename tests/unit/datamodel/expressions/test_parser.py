@@ -306,9 +306,9 @@ def test_no_expression_does_harm(text):
 )
 def test_hostile_expressions_are_refused_soon(kind, text):
     assert len(text) <= 4096
-    started = time.perf_counter()
+    started = time.thread_time()
     error_of(kind, text)
-    assert time.perf_counter() - started < 2
+    assert time.thread_time() - started < 2
 
 
 def test_parsing_needs_little_stack():

@@ -407,11 +407,11 @@ def test_naming_a_large_value_many_times_is_refused_soon(right):
     big = {"L": [{"S": ""}] * 300_000}
     values = {":v": big, ":s": {"S": "x" * 300_000}}
     text = ", ".join(f"a{index} = {right}" for index in range(120))
-    started = time.perf_counter()
+    started = time.thread_time()
     with pytest.raises(ValidationError) as caught:
         parse_update(f"SET {text}", None).apply({"big": big}, values)
     assert caught.value.message == "Item size to update has exceeded the maximum allowed size"
-    assert time.perf_counter() - started < 5
+    assert time.thread_time() - started < 5
 
 
 def test_lists_are_added_by_legacy_parameters_only():

@@ -1,7 +1,6 @@
 """A partition that is divided: what both parts know, and what those are told who ask the wrong one."""
 
 import asyncio
-import time
 from random import Random
 from unittest import mock
 
@@ -264,7 +263,7 @@ def test_it_waits_for_a_slow_disk_before_anybody_else_has_to(world):
     at = []
 
     def takes_checkpoints():
-        at.append((time.monotonic(), world.replica.end))
+        at.append((asyncio.get_running_loop().time(), world.replica.end))
         return at[-1][0] > at[0][0] + 0.5
 
     asyncio.run(run_split(world, takes_checkpoints=takes_checkpoints))
