@@ -98,8 +98,8 @@ def test_records_under_a_table_key_are_compared_and_never_travel_plain(tmp_path,
     public = key_pairs.public_key(secret)
     start, end = table_range(300)
     worlds = []
-    for _ in range(2):
-        cipher = encrypting({300: [public]}, {} if is_locked else {public: secret})
+    ciphers = [encrypting({300: [public]}, {} if is_locked else {public: secret}) for _ in range(2)]
+    for cipher in ciphers:
         worlds.append(filled("", cipher=cipher, state=fresh_state(start, end)))
         worlds[-1].engine.write([(DATA + start + b"k", pack_record(b'{"pk"}', 6, 1, 11))])
     worlds[0].lead()
@@ -109,7 +109,13 @@ def test_records_under_a_table_key_are_compared_and_never_travel_plain(tmp_path,
     rig.node.copies.want(rig.replica, rig.replica.status.leader, 0)
     asyncio.run(rig.settle())
     assert (rig.receiver.received, rig.wire.items) == (1, 0)
-    assert records(rig.engine.stored) == (theirs if is_locked else ours)
+    stored = records(rig.engine.stored)
+    if is_locked:  # each disk wraps the same value under its own node key
+        stored, ours = (
+            {key: cipher.export(key, value, False) for key, value in each.items()}
+            for cipher, each in ((ciphers[1], stored), (ciphers[0], theirs))
+        )
+    assert stored == ours
 
 
 @pytest.mark.parametrize("cut", [2, 6, 10])
