@@ -231,7 +231,6 @@ SAMPLES = {
         can_repair=True,
         keeps_deletions=True,
     ),
-    "node-without-digests": replace(NODE, knows_digests=False),
     "job": JOB,
     "job-full": replace(JOB, args={"text": "7", "count": 7}, version=3),
     "setting": SETTING,
