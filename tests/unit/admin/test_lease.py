@@ -59,6 +59,35 @@ def test_one_of_two_acts_and_the_other_takes_over():
     run(scenario)
 
 
+def test_a_stopped_holder_ceases_to_act_before_another_takes_over():
+    async def scenario(cluster):
+        first, second = Admin(cluster, "admin-0", "x"), Admin(cluster, "admin-1", "y")
+        await first.start()
+        await until(lambda: first.lease.is_held)
+        await first.die()
+        await second.start()
+        while not second.lease.is_held:  # noqa: ASYNC110
+            await asyncio.sleep(DURATION_S / 100)
+        assert not first.lease.is_held
+        await second.die()
+
+    run(scenario)
+
+
+def test_two_live_admins_of_one_name_do_not_take_the_lease_in_turns():
+    async def scenario(cluster):
+        first, second = Admin(cluster, "admin-0", "1"), Admin(cluster, "admin-0", "2")
+        await first.start()
+        await until(lambda: first.lease.is_held)
+        await second.start()
+        await asyncio.sleep(3 * DURATION_S)
+        assert (first.history, second.history) == ([True, False], [True])
+        await first.die()
+        await second.die()
+
+    run(scenario)
+
+
 def test_an_admin_that_may_not_act_calls_the_lease_vacant_only_when_nobody_renews_it():
     async def scenario(cluster):
         first = Admin(cluster, "admin-0", "x")

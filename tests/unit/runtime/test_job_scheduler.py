@@ -65,6 +65,18 @@ def test_a_turn_that_is_never_ended_holds_up_nobody_and_ending_it_late_does_no_h
     assert len(turns) == 2
 
 
+def test_jobs_that_wait_when_the_clients_leave_still_get_their_turns():
+    environment, turns = FakeEnvironment(), []
+    jobs = Scheduler(environment)
+    jobs.give_way()
+    environment.advance(GIVE_WAY_S - TURN_S_MAX / 2)
+    for _ in range(3):
+        jobs.ask(turns.append)
+    for _ in range(10):
+        environment.advance(TURN_S_MAX)
+    assert (len(turns), jobs.gives_way) == (3, False)
+
+
 class Jobs:
     """Jobs on the running loop, and the name, beginning and end of each of their steps."""
 
