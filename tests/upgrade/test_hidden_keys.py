@@ -196,18 +196,21 @@ def test_old_disks_hide_their_keys_under_writes_and_kills(tmp_path, monkeypatch,
         begun = pynamodb_orders(region).query(CUSTOMERS[0], limit=70, page_size=50)
         assert [each.sk for each in begun] == ORDERS[:70]
 
-        region.upgrade_at_once()
+        region.stop()
         shown = {name.rpartition(".")[2] for name in found(folder, TRACES)}
         assert "blob" in shown
         assert shown & {"ldb", "log"}
-        assert not encryption_of(region)["is_complete"]
-        assert doctor_on_encryption(region)["state"] == "found"
+        region.upgrade_at_once()
 
         nodes = [each["name"] for each in region.processes("storagenode")]
         with writing(writers):
             # The rewriting of blob files takes seconds, so these kills meet the work.
             until(lambda: BEGINS in region.log_path.read_text(), "the first node begins")
-            crash(region, nodes[0])
+            region.kill(nodes[0])
+            assert not encryption_of(region)["is_complete"]
+            assert doctor_on_encryption(region)["state"] == "found"
+            region.restart(nodes[0])
+            region.wait_process_ready(nodes[0], STEP_S)
             until(lambda: ENDS in region.log_path.read_text(), "a node is done")
             crash(region, region.processes("admin")[0]["name"])
             crash(region, nodes[2])
