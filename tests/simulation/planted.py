@@ -11,14 +11,23 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any, NamedTuple
 from unittest import mock
 
-from tests.simulation.clusters.workload import collect
+from tests.simulation.garbage import collect
 from tests.simulation.options import Violation
 from tests.simulation.patching import Patch
 from tests.simulation.simulators import SIMULATORS
 
 SEEDS = range(60)
 """The budget. It misses a bug that one seed in five finds less than once in 600,000 times."""
-GENERAL_KINDS = ("error-logged", "loop", "escaped-exit", "not-converged", "never", "answer")
+GENERAL_KINDS = (
+    "error-logged",
+    "loop",
+    "escaped-exit",
+    "not-converged",
+    "never",
+    "answer",
+    "assertion",
+    "fatal",
+)
 """Nearly any bug can end a run with one of these, as with an exception. So they count only with a pattern."""
 TEXT_MAX = 200
 """A report cuts the text of a violation here."""
@@ -66,8 +75,9 @@ class Unproved(AssertionError):
     """No seed of the budget shows the bug's harm, or the seed that does also fails without the bug."""
 
 
-_passed_controls: set[object] = set()
-"""Many bugs of a simulator are found by the same seed, whose control need run only once."""
+_passed_controls: dict[object, Harm] = {}
+"""Many bugs are found by the same run, whose control need run only once. A key quotes the addresses of objects, so
+its value keeps them alive."""
 
 
 def find(simulate: Callable[..., object], bug: Patches, harm: Harm, seeds: range = SEEDS) -> Found:
@@ -104,14 +114,14 @@ def find_bug(simulator: str, bug: str, seeds: range = SEEDS) -> Found:
 
 
 def _control(simulate: Callable[..., object], seed: int, harm: Harm) -> None:
-    run = (simulate, seed, repr(harm.options), harm if harm.aim else None)
+    run = (simulate, seed, repr(harm.options), repr(harm.aim))
     if run in _passed_controls:
         return
     with planted(harm.aim):
         ending = ending_of(simulate, seed, harm.options)
     if ending:
         raise Unproved(f"seed {seed} fails without the bug too: {ending}")
-    _passed_controls.add(run)
+    _passed_controls[run] = harm
 
 
 @contextmanager

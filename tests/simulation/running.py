@@ -1,6 +1,9 @@
 """Runs seeds of a simulator that `simulators.py` names, for the command and for tests."""
 
+import os
 import re
+import subprocess
+import sys
 import time
 from collections import Counter
 from collections.abc import Iterable
@@ -10,6 +13,7 @@ from unittest import mock
 
 from tests.simulation.clusters.workload import collect
 from tests.simulation.options import Violation
+from tests.simulation.planted import SEEDS
 from tests.simulation.seeds.recorded import find_seed
 from tests.simulation.simulators import SIMULATORS
 
@@ -37,6 +41,22 @@ def passing(name: str, seed: int) -> Any:
     except Exception as error:
         error.add_note("\n".join(getattr(getattr(error, "world", None), "trace", ())))
         raise
+
+
+def reach(name: str, *figures: str) -> None:
+    """Run seeds, which must pass, until each of these figures was counted in one of them."""
+    unreached = set(figures)
+    for seed in SEEDS:
+        stats = passing(name, seed).stats
+        if not (unreached := {each for each in unreached if not stats[each]}):
+            return
+    raise AssertionError(f"no seed of {name} in {SEEDS} reaches {sorted(unreached)}")
+
+
+def output_of(code: str, hash_seed: int) -> str:
+    """Run code in another process, which has other hashes of strings."""
+    environment = {**os.environ, "PYTHONHASHSEED": str(hash_seed)}
+    return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
 
 
 def run(name: str, seeds: range) -> bool:

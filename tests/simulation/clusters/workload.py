@@ -3,13 +3,12 @@
 import asyncio
 import gc
 import shutil
-import sys
 import tempfile
-import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 from unittest import mock
 from weakref import WeakSet
@@ -70,6 +69,7 @@ from tests.simulation.clusters.streams import RecordingReader
 from tests.simulation.clusters.transactions import SimulatedTransactions
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, Exited, World
+from tests.simulation.garbage import collect
 from tests.simulation.history.tables import TableHistory
 from tests.simulation.options import Violation
 from tests.simulation.parts import Part, Patch, Preset, wait
@@ -170,20 +170,24 @@ class Run(Preset):
     """One seed."""
 
     fate_class = Fate
+    shares = MappingProxyType(
+        {"local indexes": 0.7, "global indexes": 0.7, "stream": 0.5, "transactions": 0.5}
+    )
+    """The share of the seeds that have each feature."""
 
     def __init__(
         self, world: World, directory: Path, error_log: ErrorLog, site: Site | None = None
     ) -> None:
         self.world = world
         self.cluster = Cluster(world, directory, site)
-        self._has_indexes = world.rng.random() < 0.7
+        self._has_indexes = self._draws("local indexes")
         self.clients = Clients(world, self.cluster.routers, has_indexes=self._has_indexes)
         self.fate = self.fate_class(self.cluster)
         self.feeds = Feeds(world, self.cluster.nodes)
         self.checker = Checker(world, self.cluster.nodes, error_log, self.feeds)
         self.history = TableHistory(world, TABLE)
-        self._has_globals = world.rng.random() < 0.7
-        self._has_stream = world.rng.random() < 0.5
+        self._has_globals = self._draws("global indexes")
+        self._has_stream = self._draws("stream")
         self.reader = RecordingReader(self.cluster)
         self.index_scrubs = IndexScrubs(self.cluster)
         self.drains = Drains(self.cluster)
@@ -192,10 +196,15 @@ class Run(Preset):
             router.late_copies = LateCopies(world)
         self.changers = Changers(self.cluster, self.clients, self.splits.split_sources)
         self.transactors = (
-            SimulatedTransactions(self.cluster, self.clients) if world.rng.random() < 0.5 else None
+            SimulatedTransactions(self.cluster, self.clients)
+            if self._draws("transactions")
+            else None
         )
         self._is_table_active = False
         self._choosing: WeakSet[Moves] = WeakSet()
+
+    def _draws(self, feature: str) -> bool:
+        return self.world.rng.random() < self.shares[feature]
 
     def patches(self) -> Iterator[Patch]:
         """Also note which admins are choosing moves."""
@@ -476,17 +485,3 @@ def stage(seed: int, *, is_tracing: bool = False) -> Iterator[tuple[World, Path,
         collect()
         if was_collecting:
             gc.enable()
-
-
-def collect() -> None:
-    """Let go of the dead: some of what they had begun never had its turn."""
-    report = sys.unraisablehook
-
-    def report_unless_closing(event: "sys.UnraisableHookArgs") -> None:
-        # A coroutine that a kill has left inside an asynchronous generator cannot close that generator.
-        if "asynchronous generator is already running" not in str(event.exc_value):
-            report(event)
-
-    with warnings.catch_warnings(), mock.patch.object(sys, "unraisablehook", report_unless_closing):
-        warnings.simplefilter("ignore", RuntimeWarning)
-        gc.collect()
