@@ -8,10 +8,11 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import Process
 
 FIRST_SEED = 200
+"""Directed scenes have lower seeds, and count on reads that do not wait."""
 
 
 def has_cold_reads(seed: int) -> bool:
-    """Whether the nodes of a run have less memory than data. Tests of planted bugs rely on the early seeds."""
+    """Whether the nodes of a run have less memory than data."""
     return seed >= FIRST_SEED and seed % 3 == 0
 
 

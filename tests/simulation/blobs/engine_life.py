@@ -42,6 +42,8 @@ SETTLING_S = 12.0
 SETTLING_FILE_S = 1.0
 """The collector gets this for each file, if that is more. It rewrites them one by one, in about half that time."""
 
+_Write = Callable[[list[Mutation]], None]
+
 
 class _Store(MemoryEngine):
     """The store of one process."""
@@ -137,14 +139,17 @@ class Life:
         rate = rng.choice((2, 20, 80))
         while True:
             await asyncio.sleep(rng.expovariate(rate))
-            batch = self._batch(rng.choices(KEYS, k=rng.randint(1, 6)))
-            self._index += 1
-            self._written_at |= {value: self._index for _, value in batch if value}
-            self._apply(batch)
-            self._note(batch)
+            self._write_next(self._batch(rng.choices(KEYS, k=rng.randint(1, 6))))
 
-    def _apply(self, batch: list[Mutation]) -> None:
-        write = self._engine.write if self.rng.random() < 0.05 else self._engine.write_behind
+    def _write_next(self, batch: list[Mutation], write: _Write | None = None) -> None:
+        self._index += 1
+        self._written_at |= {value: self._index for _, value in batch if value}
+        self._apply(batch, write)
+        self._note(batch)
+
+    def _apply(self, batch: list[Mutation], write: _Write | None = None) -> None:
+        if write is None:
+            write = self._engine.write if self.rng.random() < 0.05 else self._engine.write_behind
         write([*batch, (MARK, b"%d" % self._index)])
 
     def _batch(self, keys: list[bytes]) -> list[Mutation]:
@@ -186,14 +191,17 @@ class Life:
                 cuts = [ALL[0], *sorted(rng.sample(KEYS, rng.randrange(3))), ALL[1]]
                 self._partitions = list(pairwise(cuts))
             elif draw < 0.65:
-                self._deleting = rng.choice(self._partitions)
-                self._log = [[m for m in each if not self._is_deleting(m[0])] for each in self._log]
-                self._checkpointed = self._outside_deletion(self._checkpointed)
-                self._model = self._outside_deletion(self._model)
+                self._begin_deletion(rng.choice(self._partitions))
             elif draw < 0.9:
                 await self._write_bulk()
             else:
                 await self._cancel_drain()
+
+    def _begin_deletion(self, partition: Range) -> None:
+        self._deleting = partition
+        self._log = [[m for m in each if not self._is_deleting(m[0])] for each in self._log]
+        self._checkpointed = self._outside_deletion(self._checkpointed)
+        self._model = self._outside_deletion(self._model)
 
     async def _cancel_drain(self) -> None:
         """Cancel a drain at any of its steps, as a stop does before it takes its checkpoint."""

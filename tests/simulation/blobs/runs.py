@@ -2,6 +2,7 @@
 
 import logging
 from contextlib import AbstractContextManager
+from typing import Any
 
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.engine import BlobEngine
@@ -12,9 +13,11 @@ from storagenode.engines.blobs.write_buffer import WriteBuffer
 from storagenode.engines.stepped_writes import SteppedWrite
 from tests.simulation.blobs.engine_life import Life
 from tests.simulation.blobs.files import SMALL
+from tests.simulation.blobs.scenes import Scene
 from tests.simulation.clusters.disk import Machine
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, rewritten
+from tests.simulation.planted import Harm
 
 _DURABLE = "await asyncio.to_thread(self._store.make_durable)"
 _APPEND = "self._directory.append("
@@ -80,11 +83,45 @@ _REWRITES: dict[str, tuple[type, str, str, str]] = {
     ),
 }
 MUTATIONS = {name: rewritten(*rewrite) for name, rewrite in _REWRITES.items()}
+_WRONG = Harm("wrong-value")
+_GONE = "damage: No such file|is missing"
+HARMS = {
+    "a move overwrites a newer value": _WRONG,
+    "references without their file's record": Harm(
+        _GONE, "lost-write", script=Scene.cut_behind_a_move_of_durable_values
+    ),
+    "a move does not repeat what was applied": Harm("ahead", script=Scene.cut_behind_a_move),
+    "appending goes on after a failure": Harm(r"assertion: file \d+ has \d+ bytes, not"),
+    "a replaced value stays queued": _WRONG,
+    "a file is removed under its readers": Harm(_GONE),
+    "a pin keeps no later files": Harm(_GONE, script=Scene.read_across_two_collections),
+    "a record goes before its references": Harm(_GONE, script=Scene.cut_behind_a_collection),
+    "a file goes before its record": Harm(_GONE),
+    "dropped files are forgotten early": Harm(_GONE, script=Scene.cut_behind_a_deletion),
+    "a file with other keys is dropped": Harm("wrong-value", script=Scene.delete_half_of_a_file),
+    "files of a crash stay": Harm("leak"),
+    "a file is appended to while it is collected": Harm(_GONE, "assertion: a retired file"),
+    "garbage is taken for live": _WRONG,
+    "a drain overwrites newer values": _WRONG,
+    "a drain forgets the writes beside it": _WRONG,
+    "a write overtakes a drain": _WRONG,
+    "a cancelled drain is left to its thread": Harm(
+        "wrong-value", script=Scene.overtake_a_cancelled_drain
+    ),
+    "moves do not see a drain": _WRONG,
+    "a drain keeps its values in memory": Harm("lost-write"),
+    "a write overtakes the buffer": _WRONG,
+    "a deletion passes over the buffer": Harm("wrong-value", script=Scene.delete_what_is_buffered),
+    "a snapshot shares the buffer": _WRONG,
+    "drained references without their record": Harm(_GONE),
+    "a failed sync is passed over": Harm("damage: is damaged"),
+    "deletions are hidden from moves": _WRONG,
+}
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> Life:
-    """Run one seed of the engine alone, which leaves no trace."""
-    life = Life(seed)
+def simulate(seed: int, *, is_tracing: bool = False, script: Any = None) -> Life:
+    """Run one seed of the engine alone, which leaves no trace. A `script` is a method of `Scene`."""
+    life = Scene(seed, script) if script else Life(seed)
     quiet = (logging.getLogger(BlobEngine.__module__), "disabled", True)
     with mutated((*SMALL, quiet)):
         try:

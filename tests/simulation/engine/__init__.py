@@ -6,5 +6,6 @@ workload.py    what such a process writes and reads
 model.py       the keys, the history of writes, and what a read must return
 disk.py        kills, and what a power cut takes from the files
 thresholds.py  the constants that each process draws
+scenes.py      directed lives, for bugs that random ones seldom show
 mutations.py   the planted bugs
 """

@@ -34,6 +34,8 @@ KILL_POINTS = (
     (PageCache, "begin_epoch"),
     (system, "sync_data"),
 )
+TWO_LOGS_SHARE = 0.5
+"""The share of the power cuts that meet two logs of LevelDB."""
 _FAILED_SYNC = "a planted failure"
 _LONG_CALLS_S = {"_open_as_it_is": 0.002, "make_durable": 0.001, "_compact_step": 0.002}
 """The calls in which a timer kills the process, and about how long they take."""
@@ -133,7 +135,7 @@ def cut_power(path: Path, history: History, rng: random.Random) -> None:
     """Take some of the unsynced bytes from the end of each file, and perhaps leave other bytes there."""
     history.safe = history.durable
     files = _appended_files(path)
-    if rng.random() < 0.5:
+    if rng.random() < TWO_LOGS_SHARE:
         _begin_another_log(path, history, rng)
         files = [
             each for each in _appended_files(path) if each.suffix != ".log" or rng.random() < 0.3

@@ -20,19 +20,25 @@ PLANTED = ""
 """The name of the bug that the new interpreter plants."""
 _IN_MEMORY = "/dev/shm"  # there a sync takes no time
 _PROGRAM = f"""
+import sys
 from tests.simulation.campaigns.probes import switch_probes_on
 switch_probes_on("storagenode/engines")
-from {__package__}.lives import main
-main()
+from {__package__} import lives, scenes
+if script := sys.argv.pop():
+    scenes.direct(script)
+lives.main()
 """
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> SimpleNamespace:
-    """Run one seed. Its `stats` count the probes and effects that it has reached, and it always has a `trace`."""
+def simulate(seed: int, *, is_tracing: bool = False, script: str = "") -> SimpleNamespace:
+    """Run one seed. Its `stats` count the probes and effects that it has reached, and it always has a `trace`.
+
+    A `script` names a method of `scenes.Scene`, which directs the lives.
+    """
     parent = _IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="quorate-engine-", dir=parent) as directory:
         output = subprocess.check_output(
-            [sys.executable, "-c", _PROGRAM, str(seed), directory, PLANTED],
+            [sys.executable, "-c", _PROGRAM, str(seed), directory, PLANTED, script],
             cwd=ROOT,
             env=os.environ | {"PYTHONHASHSEED": str(seed % 2**32)},
         )

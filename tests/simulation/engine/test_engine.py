@@ -5,8 +5,8 @@ import pytest
 from tests.simulation.campaigns.effects import declared_effects
 from tests.simulation.campaigns.probes import declared_probes
 from tests.simulation.engine.mutations import REWRITES
-from tests.simulation.running import passing, search
-from tests.simulation.seeds.recorded import find_seed
+from tests.simulation.planted import find_bug
+from tests.simulation.running import passing
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -23,5 +23,4 @@ def test_the_engine_agrees_with_a_dictionary_in_each_of_its_mechanisms():
 
 @pytest.mark.parametrize("bug", REWRITES)
 def test_a_planted_bug_is_found(bug):
-    kind = f": {REWRITES[bug][0]}"
-    find_seed("engine", bug, range(60), lambda seed: kind in str(search("engine", bug, [seed])))
+    find_bug("engine", bug)
