@@ -1,13 +1,10 @@
-"""A few seeds of whole simulated clusters; `make simulate` runs more."""
-
-import os
-import subprocess
-import sys
+"""A seed decides the run of whole simulated clusters, and such runs find planted bugs."""
 
 import pytest
 
 from tests.simulation.clusters.workload import simulate
-from tests.simulation.running import find_planted, passing
+from tests.simulation.planted import find_bug
+from tests.simulation.running import output_of
 
 CONVERSIONS = """
 from tests.simulation.scenes.strong_tables.conversions import TABLE, A, B, C, converting
@@ -16,17 +13,6 @@ with converting(4, seed=2) as work:
     work.regions.make_regional(TABLE, A)
     print(",".join({B, C}), work.regions.world.digest)
 """
-
-
-def output_of(code, hash_seed):
-    """Run code in another process, which has other hashes of strings."""
-    environment = {**os.environ, "PYTHONHASHSEED": str(hash_seed)}
-    return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
-
-
-@pytest.mark.parametrize("seed", range(5))
-def test_invariants_hold(seed):
-    passing("clusters", seed)
 
 
 def test_a_seed_replays_exactly():
@@ -45,4 +31,4 @@ def test_conversions_replay_in_whatever_order_a_set_has_the_regions():
 
 @pytest.mark.parametrize("bug", ["ack before fsync", "a forgotten request is taken for a new one"])
 def test_a_planted_bug_is_found(bug):
-    find_planted("clusters", bug, range(20))
+    find_bug("clusters", bug)

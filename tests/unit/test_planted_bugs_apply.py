@@ -53,13 +53,12 @@ def plant_in_model(bug):
 
 # The dictionaries that no simulator lists, or whose values are no patches, each with what plants a value.
 OTHERS = {
-    "simulation.raft.mutations:MUTATIONS": lambda bug: plant_patches(bug.patches),
-    "simulation.raft.mutations:BUGS": lambda bug: plant_patches(bug.patches),
     "simulation.raft.rules:RULES": plant_rules,
     "simulation.engine.mutations:REWRITES": lambda bug: plant_patches(rewritten(*bug[1:])),
     "simulation.clusters.mutations.joint:DIRECTED_MUTATIONS": plant_patches,
     "simulation.history.mutations:BUGS": lambda bug: plant_patches(bug.patches),
     "simulation.regions.restores:BUGS": lambda bug: plant_patches(bug[1]),
+    "simulation.scenes.test_history:BUGS": lambda bug: plant_patches(bug[0]),
     "model.planted:BUGS": plant_in_model,
     "integration.admin.alarms.world:BUGS": lambda bug: plant_patches(bug[:3]),
     "integration.moving.test_traps:FAULTS": lambda bug: plant_patches(bug[1]()),
@@ -81,11 +80,6 @@ def test_each_bug_of_a_simulator_names_its_violation(name):
 @pytest.mark.parametrize("name", OTHERS)
 def test_other_bugs_apply(name):
     plant_each(resolve_name(f"tests.{name}"), OTHERS[name])
-
-
-def test_the_bugs_in_the_history_of_requests_apply(monkeypatch):
-    bugs = resolve_name("tests.simulation.scenes.test_history:BUGS")
-    plant_each(bugs, lambda plant: plant(monkeypatch))
 
 
 def test_the_bugs_in_keys_apply(monkeypatch):

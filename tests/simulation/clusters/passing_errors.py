@@ -19,7 +19,8 @@ from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.disk import EXIT_DISK, LogFile, LogFiles, Machine, SimEngine
 from tests.simulation.clusters.faults import Fate
-from tests.simulation.patching import Patch
+from tests.simulation.patching import Patch, nothing
+from tests.simulation.planted import Harm
 from tests.simulation.raft.disk import Unwritten
 from tests.simulation.raft.mutations import trust_the_page_cache
 
@@ -149,4 +150,20 @@ MUTATIONS = {
         "disk_failed",
         lambda supervisor, error: supervisor.disk_damaged(str(error)),
     ),
+}
+
+
+def _only_errors_of(place: str) -> list[Patch]:
+    def begin(fate: PassingErrors) -> None:
+        fate._repeat(1.0, partial(fate._fail, place))
+        fate._repeat(0.5, fate._crash)
+
+    return [(PassingErrors, "begin", begin), (Run, "faults_s", 5.0), (Run, "_break_one", nothing)]
+
+
+HARMS = {
+    "a last batch that is synced, but not written again": Harm(
+        "set-aside: segment", aim=_only_errors_of("log")
+    ),
+    "every error is taken for damage": Harm("set-aside: Errno", aim=_only_errors_of("check")),
 }

@@ -8,6 +8,7 @@ from storagenode.groups.partition_log import PartitionLog
 from storagenode.groups.retention import Retention
 from storagenode.groups.shared_group import SharedGroup
 from storagenode.groups.shares import Shares
+from tests.simulation.planted import Harm
 
 _ON_WRITABLE = Shares.on_writable
 _TAKE = Retention.take
@@ -105,4 +106,20 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "writes behind a closing entry": (OwnGroup, "on_writable", _write_behind_the_closing_entry),
     "shares behind a departure": (Shares, "dismiss", _depart_unnoticed),
     "a manifest is taken without a look at it": (SharedGroup, "stand", lambda self: None),
+}
+_TWO_DISKS_ARE_TOO_FEW = Harm("not-served", "lost", plot="lacking")
+HARMS = {
+    "an outcome covers shares that are not on disk": Harm("lost", "stale-read"),
+    "a round half applied after a crash": Harm("replicas-differ", "counters"),
+    "a partition starves": Harm("starved", plot="flood"),
+    "the log is cut although no majority is whole": _TWO_DISKS_ARE_TOO_FEW,
+    "a log on disk is given up although no majority is whole": _TWO_DISKS_ARE_TOO_FEW,
+    "a member that lacks partitions passes for whole": _TWO_DISKS_ARE_TOO_FEW,
+    "the group's checkpoint is ahead of its partitions'": Harm(
+        "replicas-differ", "counters", "lost"
+    ),
+    "a partition leads although it is behind": Harm("stale-read", "leases-overlap"),
+    "writes behind a closing entry": Harm("lost", "stale-read", "replicas-differ"),
+    "shares behind a departure": Harm("lost", "stale-read", "replicas-differ"),
+    "a manifest is taken without a look at it": Harm("replicas-differ", "counters", "lost"),
 }

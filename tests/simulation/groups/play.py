@@ -22,6 +22,7 @@ from tests.simulation.groups.writers import Writers, table_of
 from tests.simulation.parts import Preset, wait
 
 FIRST_PARTITION = 100
+PLOTS = ("flood", "lacking", "era", "faults", "flood", "faults", "faults", "faults")
 FAULTS_S = 9.0
 RECOVERY_S = 60.0
 FLOOD_TURNS = 120
@@ -146,16 +147,18 @@ class Run(Preset):
             self.world.violate("no-cluster")
         self.open_partitions()
 
-    def play(self) -> None:
+    def play(self, plot: str = "") -> None:
+        """Play one of `PLOTS`. By default the seed's remainder chooses it."""
+        plot = plot or PLOTS[self.world.seed % len(PLOTS)]
         world, rng = self.world, self.world.rng
         self.begin()
-        if world.seed % 4 == 0:
+        if plot == "flood":
             self._flood()
         for partition in self.partitions:
             self.writers.begin(partition, rng.choice((0.03, 0.1, 0.1, 3.0)), rng.choice((5, 80)))
-        if world.seed % 8 == 1:
+        if plot == "lacking":
             self._count_while_lacking()
-        elif world.seed % 8 == 2:
+        elif plot == "era":
             self._sleep_through_an_era()
         else:
             loses_disk = rng.random() < 0.5

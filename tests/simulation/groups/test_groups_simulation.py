@@ -1,15 +1,15 @@
-"""A few seeds of shared groups under faults, and planted bugs; `make simulate` runs more."""
+"""Each plot of shared groups, and planted bugs; `make simulate` runs more."""
 
 import pytest
 
-from tests.simulation.running import find_planted, passing
+from tests.simulation.groups.play import PLOTS, simulate
+from tests.simulation.planted import find_bug
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_invariants_hold(seed):
-    passing("groups", seed)
+@pytest.mark.parametrize("plot", dict.fromkeys(PLOTS))
+def test_invariants_hold(plot):
+    assert simulate(0, plot=plot).stats["acknowledged"]
 
 
 def test_a_planted_bug_is_found():
-    rule = "the log is cut although no majority is whole"
-    find_planted("groups", rule, range(1, 100, 8))
+    find_bug("groups", "the log is cut although no majority is whole")

@@ -1,7 +1,5 @@
 """Bugs with which the product agrees with itself, so that only the clients' history shows them."""
 
-from collections.abc import Mapping
-from types import MappingProxyType
 from typing import NamedTuple
 
 from msgspec import structs
@@ -14,23 +12,18 @@ from router.operations import put_item, update_item
 from runtime.cluster import client, table_rules
 from storagenode.replicas.replica import Replica
 from storagenode.workers.expiry.expirer import Expirer
+from tests.simulation.clusters.mutations.harms import CALM_FEEDS
+from tests.simulation.groups.recovery.mutations import ONE_SURVIVOR
 from tests.simulation.patching import Patch
+from tests.simulation.planted import Harm
 
 
 class Bug(NamedTuple):
-    """A planted bug.
-
-    Attributes:
-        violation: A part of the text with which the simulator must report it.
-        options: Further arguments of the simulator.
-        seeds: Those that are searched if the recorded one is stale.
-    """
+    """A planted bug, and the name of the simulator that must find it."""
 
     simulator: str
-    violation: str
+    harm: Harm
     patches: list[Patch]
-    options: Mapping[str, str] = MappingProxyType({})
-    seeds: range = range(30)
 
 
 def _wrapped(owner, name, wrapper):
@@ -95,45 +88,50 @@ async def _acknowledge(*_, **__):
     return True
 
 
+_EXPIRED_UNASKED = Harm("expired-unasked", aim=CALM_FEEDS)
 BUGS = {
     "a backup takes a later moment": Bug(
-        "mixed",
-        "backup-too-new",
-        _wrapped(BackupJobs, "_plan", _plan_later),
-        {"only": "Backup"},
-        range(150),
+        "mixed", Harm("backup-too-new", only="Backup"), _wrapped(BackupJobs, "_plan", _plan_later)
     ),
-    "a put drops an attribute": Bug("clusters", "not-as-written", _put_without("pad")),
+    "a put drops an attribute": Bug(
+        "clusters", Harm("not-as-written", aim=CALM_FEEDS), _put_without("pad")
+    ),
     "expiry goes by a clock that is ahead": Bug(
-        "clusters", "expired-unasked", _wrapped(Expirer, "__init__", _run_ahead)
+        "clusters", _EXPIRED_UNASKED, _wrapped(Expirer, "__init__", _run_ahead)
     ),
     "partitions expire items unasked": Bug(
-        "clusters", "expired-unasked", _rules_with(expiry_attribute="e")
+        "clusters", _EXPIRED_UNASKED, _rules_with(expiry_attribute="e")
     ),
     "partitions are not told of time to live": Bug(
-        "strong", "have expired", _rules_with(expiry_attribute=None)
+        "strong", Harm("reads: have expired"), _rules_with(expiry_attribute=None)
     ),
     "partitions are not told of a stream": Bug(
-        "clusters", "not-in-stream", _rules_with(stream=None)
+        "clusters", Harm("not-in-stream", aim=CALM_FEEDS), _rules_with(stream=None)
     ),
     "an index has more than was asked for": Bug(
-        "clusters", "the index", _wrapped(GlobalIndex, "projected", _project_all)
+        "clusters",
+        Harm("not-as-asked: the index", aim=CALM_FEEDS),
+        _wrapped(GlobalIndex, "projected", _project_all),
     ),
     "a router waives its session at once": Bug(
-        "clusters", "session", _wrapped(client.ClusterClient, "call", _waive_at_once)
+        "clusters", Harm("session"), _wrapped(client.ClusterClient, "call", _waive_at_once)
     ),
-    "a put drops its time to live": Bug("strong", "not-as-written", _put_without("e")),
-    "a put drops its vector": Bug("vectors", "not-as-written", _put_without("v")),
+    "a put drops its time to live": Bug("strong", Harm("not-as-written"), _put_without("e")),
+    "a put drops its vector": Bug("vectors", Harm("not-as-written"), _put_without("v")),
     "an update meets another item": Bug(
-        "triggers", "not-as-written", _wrapped(update_item, "normalise_item", _add_to_one_item)
+        "triggers",
+        Harm("not-as-written"),
+        _wrapped(update_item, "normalise_item", _add_to_one_item),
     ),
     "a leader stores another body": Bug(
-        "groups", "lost", _wrapped(Replica, "on_write", _change_bodies)
+        "groups", Harm("lost", plot="era"), _wrapped(Replica, "on_write", _change_bodies)
     ),
     "a recovery overlooks the last copy": Bug(
-        "recoveries", "lost", _wrapped(Survey, "copies", _overlook_tables)
+        "recoveries", Harm("lost", aim=ONE_SURVIVOR), _wrapped(Survey, "copies", _overlook_tables)
     ),
     "a rotation is only acknowledged": Bug(
-        "encryption", "master key was not replaced", [(Rotation, "begin", _acknowledge)]
+        "encryption",
+        Harm("not-converged: master key was not replaced"),
+        [(Rotation, "begin", _acknowledge)],
     ),
 }

@@ -4,13 +4,11 @@ from math import inf
 
 import pytest
 
-from tests.simulation.clusters.workload import collect
 from tests.simulation.history.calls import Call, Calls
 from tests.simulation.history.mutations import BUGS
 from tests.simulation.history.writes import Change, Write, last_states, why_unexplained
-from tests.simulation.options import Violation
-from tests.simulation.patching import mutated, no
-from tests.simulation.seeds.recorded import find_seed
+from tests.simulation.patching import no
+from tests.simulation.planted import find
 from tests.simulation.simulators import SIMULATORS
 
 KEY = {"pk": {"S": "a"}}
@@ -67,19 +65,8 @@ def test_a_router_may_go_back_only_after_a_read_has_waited(ended, is_allowed):
     assert not calls.has_waited_out("r1", 1.0, 5.0)
 
 
-@pytest.mark.timeout(900)  # the search of further seeds takes minutes
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_found(name):
     bug = BUGS[name]
-
-    def finds(seed):
-        found = ""
-        with mutated(bug.patches):
-            try:
-                SIMULATORS[bug.simulator].simulate(seed, **bug.options)
-            except Violation as violation:
-                found = str(violation)
-        collect()
-        return bug.violation in found
-
-    find_seed(bug.simulator, name, bug.seeds, finds)
+    find(SIMULATORS[bug.simulator].simulate, bug.patches, bug.harm)

@@ -24,6 +24,9 @@ KINDS = ("batch", "query", "scan", "single", "mixed", "transaction", "put")
 CHEAP_KINDS = ("single", "transaction", "put")
 """These overload the routers, which are slower in their runs. The others overload storage nodes."""
 
+HOT_SHARE = 0.3
+"""In this share of the runs the load meets a single partition."""
+PATIENCES = (PATIENT, HASTY)
 WORKERS = 8
 """Capacity is what so many waiting workers get."""
 USUAL_LOAD = 0.7
@@ -55,8 +58,8 @@ class Run(Preset):
     def __init__(self, world, directory, error_log):
         rng, self.world, self._error_log = world.rng, world, error_log
         self._plot, kind = PLOTS[world.seed % len(PLOTS)], KINDS[world.seed % len(KINDS)]
-        routers, is_hot = rng.randint(1, 3), rng.random() < 0.3
-        self._patience = rng.choice((PATIENT, HASTY))
+        routers, is_hot = rng.randint(1, 3), rng.random() < HOT_SHARE
+        self._patience = rng.choice(PATIENCES)
         self._times, self._workers = rng.choice(list(SURGE_GOODPUT)), rng.choice((64, 256))
         self._cluster = cluster = steady_cluster(world, directory, routers)
         costs = Costs(world, 0.004 * routers if kind in CHEAP_KINDS else 0.0002)

@@ -7,7 +7,8 @@ from tests.simulation.clusters.world import Process, World
 from tests.simulation.overload.checks import unserved, wrong_writes
 from tests.simulation.overload.clients import DONE, LEFT, THROTTLED, Attempt
 from tests.simulation.overload.mutations import MUTATIONS
-from tests.simulation.running import find_planted, passing
+from tests.simulation.planted import find_bug
+from tests.simulation.running import passing
 
 
 @pytest.mark.parametrize("seed", range(7))
@@ -17,7 +18,7 @@ def test_an_overloaded_cluster_goes_on_serving(seed):
 
 @pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
-    find_planted("overload", bug, range(28))
+    find_bug("overload", bug)
 
 
 class Idle(Process):

@@ -3,6 +3,8 @@
 from admin.control.moves.choice import _Plan
 from admin.control.moves.replica_jobs import ReplicaJobs
 from tests.simulation.patching import nothing, rewritten, yes
+from tests.simulation.planted import Harm
+from tests.simulation.scaling import play
 
 MUTATIONS = {
     "the old replica goes before the new one votes": rewritten(
@@ -12,4 +14,22 @@ MUTATIONS = {
     "a node receives any number of replicas at once": (_Plan, "_can_receive", yes),
     "stray partitions stay where they are": (_Plan, "_gather_strays", nothing),
     "copysets are not evened out": (_Plan, "_balance", nothing),
+}
+
+
+def only_shape(name):
+    """Return the patch with which every cluster begins in this shape."""
+    return play, "SHAPES", [each for each in play.SHAPES if each.name == name]
+
+
+HARMS = {
+    "the old replica goes before the new one votes": Harm("copies", aim=only_shape("grown")),
+    "a move may leave its zone": Harm("zones", aim=only_shape("scattered")),
+    "a node receives any number of replicas at once": Harm(
+        "too-many-moves: to a node", aim=only_shape("grown")
+    ),
+    "stray partitions stay where they are": Harm(
+        "copysets", "not-settled", aim=only_shape("scattered")
+    ),
+    "copysets are not evened out": Harm("copysets", "not-settled", aim=only_shape("grown")),
 }

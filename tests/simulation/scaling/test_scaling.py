@@ -2,12 +2,15 @@
 
 import pytest
 
-from tests.simulation.running import find_planted, passing
+from tests.simulation.planted import find_bug, planted
+from tests.simulation.running import passing
+from tests.simulation.scaling.mutations import only_shape
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 6])
-def test_a_cluster_comes_to_rest_on_its_copysets(seed):
-    stats = passing("scaling", seed).stats
+@pytest.mark.parametrize("shape", ["grown", "scattered", "unequal", "four zones"])
+def test_a_cluster_comes_to_rest_on_its_copysets(shape):
+    with planted(only_shape(shape)):
+        stats = passing("scaling", 1).stats
     assert stats["histories"]
     assert stats["log: members changed"]
 
@@ -16,4 +19,4 @@ def test_a_cluster_comes_to_rest_on_its_copysets(seed):
     "bug", ["the old replica goes before the new one votes", "a move may leave its zone"]
 )
 def test_a_planted_bug_is_found(bug):
-    find_planted("scaling", bug, range(20))
+    find_bug("scaling", bug)

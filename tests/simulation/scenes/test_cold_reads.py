@@ -2,20 +2,17 @@
 
 from collections.abc import Callable
 
-import pytest
-
 from proto.wire.transaction_messages import JOINT
 from storagenode.groups.generations import ALONE
-from tests.simulation.blobs.cold_reads import has_cold_reads
-from tests.simulation.running import passing
+from tests.simulation.clusters.mutations.harms import COLD_READS
+from tests.simulation.planted import planted
+from tests.simulation.running import reach
 from tests.simulation.scenes.counters import Counters, Json, addition
 
 
-@pytest.mark.parametrize("seed", [201, 216])
-def test_clients_are_told_the_truth_whenever_reads_end(seed: int) -> None:
-    assert has_cold_reads(seed)
-    stats = passing("clusters", seed).stats
-    assert min(stats[f"cold reads: {kind}"] for kind in ("items", "pages", "writes")) > 0, stats
+def test_clients_are_told_the_truth_whenever_reads_end() -> None:
+    with planted(COLD_READS):
+        reach("clusters", *(f"cold reads: {kind}" for kind in ("items", "pages", "writes")))
 
 
 def begin_cold_transaction(counters: Counters) -> tuple[list[tuple[int, Json]], Callable[[], None]]:

@@ -3,7 +3,6 @@
 More seeds: python -m tests.simulation.scenes.test_history 0:100
 """
 
-import re
 import sys
 import tempfile
 from dataclasses import replace
@@ -20,8 +19,8 @@ from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
+from tests.simulation.planted import Harm, find
 from tests.simulation.scenes.counters import CREATE
-from tests.simulation.seeds.recorded import find_seed
 
 FAULTS_S = 16.0
 LOST_S = 7.0
@@ -131,9 +130,9 @@ class Scene:
         self.world.run(self.world.now + 25)
         latency = of_table("SuccessfulRequestLatency", "counters", Operation="PutItem")
         count = len(self.acknowledged)
-        assert self.stored(latency, "count") == count > 30
+        assert self.stored(latency, "count") == count > 30, "miscounted"
         self.repeat_old_writes()
-        assert self.stored(latency, "count") == count
+        assert self.stored(latency, "count") == count, "set back"
         assert self.stored(of_table(CONSUMED_WRITES, "counters"), "sum") == count
         self.traffic(8.0)
         killed, killed_at = self.cluster.routers[2], self.world.now
@@ -145,63 +144,58 @@ class Scene:
             name == killed.name and killed_at - LOST_S < at <= killed_at
             for at, name in self.acknowledged
         )
-        assert 0 <= len(self.acknowledged) - self.stored(latency, "count") <= at_risk
+        assert 0 <= len(self.acknowledged) - self.stored(latency, "count") <= at_risk, (
+            "lost with a router"
+        )
 
 
-def simulate(seed: int, directory: Path) -> None:
+def simulate(seed: int) -> None:
     world = World(seed)
-    try:
-        Scene(world, directory).play()
-    finally:
-        world.end()
-        collect()
-
-
-def forget_failed_writes(monkeypatch):
-    write_some = Journal._write_some
-
-    async def forgetting(self, some):
+    with tempfile.TemporaryDirectory() as directory:
         try:
-            return await write_some(self, some)
-        except table.HistoryUnavailable:
-            self._changed.clear()
-            raise
-
-    monkeypatch.setattr(Journal, "_write_some", forgetting)
+            Scene(world, Path(directory)).play()
+        finally:
+            world.end()
+            collect()
 
 
+_WRITE_SOME = Journal._write_some
+
+
+async def _forget_failed_writes(self, some):
+    try:
+        return await _WRITE_SOME(self, some)
+    except table.HistoryUnavailable:
+        self._changed.clear()
+        raise
+
+
+_MISCOUNTED = Harm("AssertionError: ^miscounted")
 BUGS = {
-    "a late write replaces a newer one": lambda patch: patch.setattr(
-        table, "_IS_NOT_NEWER", "attribute_not_exists(version) OR version <> :version"
+    "a late write replaces a newer one": (
+        (table, "_IS_NOT_NEWER", "attribute_not_exists(version) OR version <> :version"),
+        Harm("AssertionError: ^set back"),
     ),
-    "a failed write is forgotten": forget_failed_writes,
-    "routers share their keys": lambda patch: patch.setattr(Journal, "new_key", lambda self: "k"),
-    "routers write rarely": lambda patch: patch.setattr(journal, "WRITE_S", 30.0),
+    "a failed write is forgotten": ((Journal, "_write_some", _forget_failed_writes), _MISCOUNTED),
+    "routers share their keys": ((Journal, "new_key", lambda self: "k"), _MISCOUNTED),
+    "routers write rarely": (
+        (journal, "WRITE_S", 30.0),
+        Harm("AssertionError: ^(lost with a router|miscounted)"),
+    ),
 }
 
 
-def test_every_request_is_counted_once(tmp_path, monkeypatch):
+def test_every_request_is_counted_once(monkeypatch):
     monkeypatch.setattr(recorder, "BLOCK_BYTES", 100)
-    simulate(0, tmp_path)
+    simulate(0)
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_planted_bug_is_found(tmp_path_factory, monkeypatch, bug):
-    def finds(seed):
-        try:
-            simulate(seed, tmp_path_factory.mktemp("history"))
-        except AssertionError as error:
-            if not re.search(r"stored|at_risk", str(error)):
-                raise
-            return True
-        return False
-
-    BUGS[bug](monkeypatch)
-    find_seed("history", bug, range(10), finds)
+def test_a_planted_bug_is_found(bug):
+    find(simulate, *BUGS[bug])
 
 
 if __name__ == "__main__":
     for each in range(*map(int, sys.argv[1].split(":"))):
-        with tempfile.TemporaryDirectory() as name:
-            simulate(each, Path(name))
+        simulate(each)
         print(f"seed {each}: clean", flush=True)

@@ -202,7 +202,10 @@ def test_a_part_whose_key_was_split_off_goes_the_other_way(counters, has_rule):
     counters.split(counters.high)
     counters.send(request, on_answer)
     if not has_rule:
-        with mutated((JOINT_MUTATIONS["joint: done behind a split"],)), pytest.raises(Violation):
+        with (
+            mutated((JOINT_MUTATIONS["joint: done behind a split"],)),
+            pytest.raises(Violation, match="counters"),
+        ):
             counters.wait(lambda: False)
         return
     counters.wait(lambda: replies)

@@ -12,6 +12,7 @@ from router import call, context
 from router.admission import answer_budget
 from storagenode.replicas.reads import outlets, query_pages, reading
 from tests.simulation.patching import Patch, mutated
+from tests.simulation.planted import SEEDS
 from tests.simulation.running import passing
 
 NARROW: tuple[Patch, ...] = (
@@ -34,8 +35,7 @@ def counted(owner: type, name: str, counts: Counter[str]) -> Patch:
     return owner, name, method
 
 
-@pytest.mark.parametrize("seed", range(101, 103))
-def test_clients_are_told_the_truth_in_pieces(seed: int) -> None:
+def test_clients_are_told_the_truth_in_pieces() -> None:
     counts: Counter[str] = Counter()
     watched = (
         counted(call.Call, "wait_for_budget", counts),
@@ -44,5 +44,8 @@ def test_clients_are_told_the_truth_in_pieces(seed: int) -> None:
         counted(outlets.Outlets, "_look", counts),
     )
     with mutated((*NARROW, *watched)):
-        passing("clusters", seed)
-    assert min(counts[f"{owner.__name__}.{name}"] for owner, name, _ in watched) > 5, counts
+        for seed in SEEDS:
+            passing("clusters", seed)
+            if min(counts[f"{owner.__name__}.{name}"] for owner, name, _ in watched) > 5:
+                return
+    pytest.fail(f"some way to wait was hardly taken: {counts}")

@@ -3,7 +3,9 @@
 import pytest
 
 from proto.wire.transaction_messages import COMMIT, DECIDE, PREPARE
-from tests.simulation.running import passing
+from tests.simulation.clusters.mutations.harms import TRANSACTIONS
+from tests.simulation.planted import planted
+from tests.simulation.running import reach
 from tests.simulation.scenes.counters import Counters, addition, place
 from tests.support import thresholds
 
@@ -66,7 +68,6 @@ def test_a_partition_ends_it_alone_after_router_and_leader_are_gone(
     assert values(counters, names) == {value}
 
 
-@pytest.mark.parametrize("seed", [1, 2])
-def test_clients_are_told_the_truth_when_every_transaction_is_that_large(seed: int) -> None:
-    with thresholds.applied({"proto.wire.large_actions.STEP_BYTES": 1}):
-        passing("clusters", seed)
+def test_clients_are_told_the_truth_when_every_transaction_is_that_large() -> None:
+    with thresholds.applied({"proto.wire.large_actions.STEP_BYTES": 1}), planted(TRANSACTIONS):
+        reach("clusters", "transactions")

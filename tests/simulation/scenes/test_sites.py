@@ -21,7 +21,6 @@ from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
-from tests.simulation.running import passing
 from tests.simulation.scenes.sites import (
     ROUND_TRIP_MS,
     UNEQUAL,
@@ -318,8 +317,3 @@ def test_a_lost_region_is_replaced_and_no_region_ever_decides_alone(tmp_path, mo
         assert not status.placement_notes
         assert all(2 * zones.count(zone) <= len(zones) for zones in votes for zone in zones)
         assert any(zones.count("az0") == 2 for zones in votes)
-
-
-@pytest.mark.parametrize("seed", [0, 1])
-def test_invariants_hold_under_faults(seed):
-    passing("sites", seed)

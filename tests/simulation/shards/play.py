@@ -24,6 +24,8 @@ from tests.simulation.parts import Preset, wait
 from tests.simulation.shards.readers import ChildFollower, LatestAdapter
 
 NAMES = [f"k{number:02}" for number in range(24)]
+FROM_CREATION_SHARE = 0.5
+"""The other runs enable the stream when the table has items, so that its first shard is empty."""
 READERS = (ChildFollower, LatestAdapter)
 STREAM = {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}}
 
@@ -48,7 +50,7 @@ class Shards(TableWorkload):
 
     def set_up(self):
         rng, types = self.rng, {"pk": "S", "sk": "S", "v": "N"}
-        is_from_creation = rng.random() < 0.5
+        is_from_creation = rng.random() < FROM_CREATION_SHARE
         made = self._call(
             "CreateTable",
             KeySchema=[

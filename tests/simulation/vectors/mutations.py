@@ -6,6 +6,7 @@ from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
 from storagenode.replicas.reads.vectors.searches import VectorSearches
 from tests.simulation.patching import rewritten
+from tests.simulation.planted import Harm
 
 MUTATIONS = {
     "a removed vector keeps its entry": rewritten(
@@ -28,3 +29,4 @@ MUTATIONS = {
         InvertedFile, "_recentre", "block.remove(places.tolist())", "pass"
     ),
 }
+HARMS = dict.fromkeys(MUTATIONS, Harm("not-exact", "bad-answer"))

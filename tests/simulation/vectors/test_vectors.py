@@ -1,16 +1,15 @@
-"""A few seeds of the simulation of vector indexes."""
+"""The simulation of vector indexes searches, and finds planted bugs."""
 
 import pytest
 
-from tests.simulation.running import find_planted
+from tests.simulation.planted import find_bug
 from tests.simulation.vectors.play import simulate
 
 
-@pytest.mark.parametrize("seed", range(6))
-def test_searches_end_up_exact(seed):
-    assert simulate(seed).stats["searches 200"]
+def test_searches_are_served_under_faults_and_end_up_exact():
+    assert simulate(0).stats["searches 200"]
 
 
 @pytest.mark.parametrize("bug", ["a removed vector keeps its entry", "one partition is asked"])
 def test_a_planted_bug_is_found(bug):
-    find_planted("vectors", bug, range(40))
+    find_bug("vectors", bug)

@@ -23,6 +23,7 @@ from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.request_memory import RequestMemory
 from tests.simulation.clusters.disk import LogFiles, Machine
+from tests.simulation.clusters.mutations import harms
 from tests.simulation.clusters.mutations.feeds import FEED_MUTATIONS
 from tests.simulation.clusters.mutations.splits import SPLIT_MUTATIONS
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
@@ -180,3 +181,4 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     **SPLIT_MUTATIONS,
     **TRANSACTION_MUTATIONS,
 }
+HARMS = harms.HARMS

@@ -15,6 +15,7 @@ from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.joint import _JointEntry
 from storagenode.replicas.leading.leadership import Leadership
 from storagenode.replicas.leading.transactions import LeaderTransactions
+from tests.simulation.clusters.mutations import harms
 from tests.simulation.patching import no, nothing, yes
 
 _ADD = Leadership.add
@@ -79,6 +80,7 @@ JOINT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         nothing,
     ),
 }
+JOINT_HARMS = harms.JOINT_HARMS
 DIRECTED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: given up and done all the same": (
         LeaderTransactions,

@@ -7,6 +7,8 @@ from storagenode.groups import restarts
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.serving import recovery_service
 from storagenode.workers.global_indexes.feeder import Target
+from tests.simulation.groups.recovery import play
+from tests.simulation.planted import Harm
 
 _HELD = recovery_service._held
 _ADD = GivenUpDisks.add
@@ -31,5 +33,15 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         restarts,
         "with_new_history",
         lambda group, state, now_ms: (state, []),
+    ),
+}
+ONE_SURVIVOR = (play, "NODES", [3]), (play, "COMEBACKS", ["as they were"])
+HARMS = {
+    "the warning names too late a time": Harm("lost", aim=ONE_SURVIVOR),
+    "a disk that was given up goes on": Harm("given-up-disk-runs", aim=ONE_SURVIVOR),
+    "nothing follows the restart": Harm("index-differs", "archive-differs", aim=ONE_SURVIVOR),
+    "an index stays out of step": Harm("index-differs", "not-whole: jobs", aim=ONE_SURVIVOR),
+    "the feed goes on as if nothing was lost": Harm(
+        "stream-misses", "index-differs", "archive-differs", aim=ONE_SURVIVOR
     ),
 }

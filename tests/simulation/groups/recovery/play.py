@@ -35,6 +35,9 @@ from tests.simulation.patching import no
 TABLE = "songs"
 INDEX = "by-genre"
 STREAM = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+NODES = (3, 3, 5, 6)
+COMEBACKS = ("empty at once", "empty later", "as they were")
+"""How the lost disks come back. Seeds take these, and the numbers of nodes, in turn."""
 SETTLE_S = 45.0
 FILLER_RECORDS = 120
 """More than a partition loses in a run."""
@@ -61,7 +64,7 @@ class Run(Preset):
         self.world = world
         world.archive_store = SimStore(world)
         self.cluster = Cluster(
-            world, directory, Site(REGION, "", {}, (3, 3, 5, 6)[world.seed % 4], 1)
+            world, directory, Site(REGION, "", {}, NODES[world.seed % len(NODES)], 1)
         )
         admin = self.cluster.admins[0]
         admin.options = replace(admin.options, on_demand_partitions=2)
@@ -95,7 +98,7 @@ class Run(Preset):
         self._checker.expect_recovery()
         set_aside = first_disks - {node.node_id for node in cluster.nodes}
         self.operator.lost = {node.node_id for node in victims} | set_aside
-        come_back = ("empty at once", "empty later", "as they were")[world.seed % 3]
+        come_back = COMEBACKS[world.seed % len(COMEBACKS)]
         for node in victims:
             node.end(machine=True)
             node.machine.was_damaged = True

@@ -1,4 +1,4 @@
-"""Recoveries: a seed, planted bugs and directed runs; `make simulate` runs more."""
+"""Recoveries: planted bugs and directed runs; `make simulate` runs more."""
 
 from unittest.mock import AsyncMock
 
@@ -14,21 +14,16 @@ from storagenode.groups import restarts
 from storagenode.repair.recovery import Survivor
 from tests.simulation.clusters.copies import call, create, put
 from tests.simulation.groups.recovery.operator import Operator
+from tests.simulation.planted import find_bug
 from tests.simulation.regions.restores import Scene, play
-from tests.simulation.running import find_planted, passing
 from tests.simulation.scenes.calm import calm_cluster
-
-
-@pytest.mark.parametrize("seed", [5, 99, 136])
-def test_quorate_recover_warns_of_every_write_that_it_loses(seed):
-    passing("recoveries", seed)
 
 
 @pytest.mark.parametrize(
     "rule", ["the warning names too late a time", "a disk that was given up goes on"]
 )
 def test_a_planted_bug_is_found(rule):
-    find_planted("recoveries", rule, range(5, 80, 3))
+    find_bug("recoveries", rule)
 
 
 def test_a_survivor_gives_up_the_keys_that_others_have_also_across_a_crash(tmp_path):

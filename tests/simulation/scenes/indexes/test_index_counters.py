@@ -1,8 +1,10 @@
 """An index's leader counts its entries by the source's word. The counters must match what every replica stores."""
 
 import random
+import tempfile
 from collections import Counter
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from msgspec import structs
@@ -19,8 +21,10 @@ from storagenode.workers.global_indexes.feeder import Target
 from storagenode.workers.global_indexes.index_batches import IndexBatch
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, delete, put
+from tests.simulation.options import Violation
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated, nothing, rewritten
+from tests.simulation.planted import Harm, find
 from tests.simulation.scenes.indexes.test_index_schedule import ITEMS, comparer_of, indexed_table
 
 PROJECTIONS = {
@@ -140,12 +144,15 @@ MISTAKES = {
 }
 
 
-@pytest.mark.parametrize("mistake", MISTAKES.values(), ids=MISTAKES)
-def test_a_planted_mistake_is_found(tmp_path_factory, monkeypatch, mistake):
-    monkeypatch.setattr(change_cache, "CHANGES_KEPT", 1)
-    with mutated((mistake,)):
-        # It shows only if the index lags while the right item is written, which some seeds do not bring about.
-        assert any(busy_table(tmp_path_factory.mktemp("run"), seed) for seed in range(1, 6))
+def check_busy_table(seed):
+    with tempfile.TemporaryDirectory() as directory:
+        if wrong := busy_table(Path(directory), seed):
+            raise Violation("miscounted", wrong)
+
+
+@pytest.mark.parametrize("bug", MISTAKES)
+def test_a_planted_bug_is_found(bug):
+    find(check_busy_table, MISTAKES[bug], Harm("miscounted", aim=(change_cache, "CHANGES_KEPT", 1)))
 
 
 def test_the_leader_of_a_filled_index_reads_nothing(tmp_path):

@@ -1,6 +1,7 @@
 """A key conversion loses nothing, and does nothing twice, whatever happens to its admin, partitions and routers."""
 
 import asyncio
+import traceback
 from contextlib import suppress
 from unittest import mock
 
@@ -15,7 +16,9 @@ from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown
 from runtime.cluster.pending_request import WrongPartitionInDoubt
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.workers.conversions import reports
+from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, no, rewritten, yes
+from tests.simulation.planted import Harm, find
 from tests.simulation.scenes.key_conversion.stage import with_plain_keys
 from tests.simulation.scenes.strong_tables.conversions import (
     TABLE,
@@ -79,11 +82,18 @@ PLANTED = {
 }
 
 
+def convert_before_clients(seed: int) -> None:
+    try:
+        convert_under_kills_and_splits(seed)
+    except AssertionError as error:
+        if traceback.extract_tb(error.__traceback__)[-1].name != "check":
+            raise
+        raise Violation("clients-see-it", error) from error
+
+
 @pytest.mark.parametrize("bug", PLANTED)
-def test_the_scene_finds_a_planted_bug(bug):
-    with mutated(PLANTED[bug]), pytest.raises(AssertionError) as found:
-        convert_under_kills_and_splits(0)
-    assert found.traceback[-1].name == "check", "it is found by what clients see"
+def test_a_planted_bug_is_found(bug):
+    find(convert_before_clients, PLANTED[bug], Harm("clients-see-it"))
 
 
 def test_late_writes_of_a_deposed_admin_do_no_harm():
