@@ -51,7 +51,7 @@ def main(arguments: list[str]) -> int:
         # Without --spread, Raft's simulator runs every seed in every configuration, which takes far longer.
         names = ([each, "--spread"] if each == "raft" else [each] for each in SIMULATORS)
         return run_in_turn([sys.executable, "-m", __package__, *each, *flags] for each in names)
-    if name == "raft":
+    if name == "raft" and "--mutations" not in flags:
         return raft.main(flags)
     if name in SIMULATORS:
         return 0 if run_one(name, flags) else 1

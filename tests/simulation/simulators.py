@@ -61,7 +61,9 @@ _CLUSTERS = Simulator(
 _ARCHIVES = _in("archives", "archives, backups and restores")
 _RECOVERIES = _in("groups.recovery", "`quorate recover` after the loss of a majority")
 SIMULATORS = {
-    "raft": Simulator("the replication layer alone", "raft.run:simulate_spread"),
+    "raft": Simulator(
+        "the replication layer alone", "raft.run:simulate_spread", "raft.mutations:MUTATIONS"
+    ),
     "groups": _in("groups", "three storage nodes and their shared Raft groups"),
     "clusters": _CLUSTERS,
     "passing-errors": Simulator(

@@ -19,8 +19,6 @@ OTHER_PROGRAMS = {
     "tests.bench.capacity.plot",  # draws a benchmark's output
     "tests.bench.baselines.fixed_reply",  # a server that benchmarks start
     "tests.simulation.planning",  # decisions only, without seeds or faults
-    "tests.simulation.raft.mutations",
-    "tests.simulation.raft.replays",
     "tests.simulation.raft.rules",
     "tests.simulation.seeds",
     # These play directed scenes with more seeds than their tests.

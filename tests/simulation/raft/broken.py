@@ -1,5 +1,6 @@
 """Replacements that switch a rule of `rules.py` off, where that needs more than a constant."""
 
+from dataclasses import replace
 from math import inf
 
 import msgspec
@@ -9,6 +10,7 @@ from raft.elections import NEVER, Elections
 from raft.group import Configuration, ReplicaId
 from raft.guard import Guard
 from raft.journal import Checkpoint, GroupJournal
+from raft.leading import Leading
 from raft.membership import SENTINEL_COMMAND
 from raft.progress import Progress
 from raft.pysyncobj_group import Core
@@ -19,6 +21,7 @@ from raft.turns import Turns
 from raft.voting import Voting
 from raft.wire import ACK_RECEIVED, ACK_SUCCESS, Ack, Append, BadBatch, Message, decode_batch
 from tests.simulation.patching import Patch, no, nothing, rewritten
+from tests.simulation.raft.observed import ObservedJournal
 
 
 def untyped(payload: bytes) -> list[Message]:
@@ -157,3 +160,29 @@ NO_TIMEOUT: Patch = (
 )
 TICK = Replica._tick
 LEADS = property(lambda g: g.core.is_leader)
+
+
+def _vote_in_memory(journal: ObservedJournal, term: int, voted_for: int | None) -> None:
+    journal.term = term
+    journal.voted_for = None if voted_for is None else int(voted_for)
+
+
+def _vote_with_next_batch(journal: GroupJournal, term: int, voted_for: int | None) -> None:
+    _vote_in_memory(journal, term, voted_for)
+    journal._log.record_term(journal.group, term, journal.voted_for)
+
+
+VOTE_IN_MEMORY = (ObservedJournal, "setCurrentTerm", _vote_in_memory)
+VOTE_WITH_NEXT_BATCH = (GroupJournal, "setCurrentTerm", _vote_with_next_batch)
+
+
+def _lease_without_margin(guard: Guard, now: float) -> bool:
+    before, guard.settings = guard.settings, replace(guard.settings, clock_drift_margin=0.0)
+    try:
+        return _RENEW_LEASE(guard, now)
+    finally:
+        guard.settings = before
+
+
+_RENEW_LEASE = Leading.renew_lease
+LEASE_WITHOUT_MARGIN = (Leading, "renew_lease", _lease_without_margin)

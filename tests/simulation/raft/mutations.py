@@ -1,23 +1,14 @@
-"""Rules whose absence chance alone shows soon: switched off, they must; else the simulator proves nothing.
+"""Bugs of replication that random faults must find; otherwise the simulator proves nothing.
 
-For all rules see `rules.py`.
-
-python -m tests.simulation.raft.mutations [NAME ...] [--seeds N] [--control]
-                                        --control: same worlds, all rules on, no violation
-python -m tests.simulation.raft.mutations --search 1000
-                                        the bugs put in on purpose, found by chance alone in standing
-                                        configurations: prints which, and the seed
+`python -m tests.simulation raft --mutations` searches for each. `rules.py` has all rules, most with a scenario.
 """
 
-import argparse
-import sys
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
-from typing import Any
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 from raft import leases
 from raft.elections import Elections
-from raft.group import Settings
 from raft.guard import Guard
 from raft.journal import GroupJournal
 from raft.leading import Leading
@@ -26,21 +17,27 @@ from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.voting import Voting
 from raft.wire import Ack
-from tests.simulation.options import Options, Violation
-from tests.simulation.patching import Patch, mutated, no, nothing, yes
-from tests.simulation.raft import broken
-from tests.simulation.raft.observed import ObservedJournal
+from tests.simulation.options import Options
+from tests.simulation.patching import Patch, no, nothing, yes
+from tests.simulation.planted import Harm
+from tests.simulation.raft import broken, workloads
 from tests.simulation.raft.run import CONFIGURATIONS, IMPATIENT
-from tests.simulation.raft.workloads import simulate
+from tests.simulation.raft.world import World
 
 
-@dataclass(frozen=True)
-class Mutation:
-    """Rules taken out, and a world in which that is likely to show."""
+class Bug(NamedTuple):
+    """A planted bug. The options of its harm are those of a world in which it is likely to show."""
 
     patches: tuple[Patch, ...]
-    options: Options
-    seeds: int = 200  # within so many seeds the violation must show
+    harm: Harm
+
+
+def _in(configuration: str, **changes: Any) -> Options:
+    return replace(CONFIGURATIONS[configuration], **changes)
+
+
+def _world_with(change: Callable[[Options], Options]) -> Patch:
+    return workloads, "World", lambda seed, options: World(seed, change(options))
 
 
 def _route_everything(replica: Replica, send: Callable[..., None]) -> None:
@@ -67,76 +64,6 @@ def _elected_alone(core: Core) -> None:
     core._on_elected()
 
 
-ALWAYS = property(yes)
-TINY = CONFIGURATIONS["tiny"]
-COMPACT = CONFIGURATIONS["compact"]
-SLOW_FIVE = replace(CONFIGURATIONS["slow"], network="unordered")
-NO_PRE_VOTE: Patch = (Elections, "has_pre_votes", yes)
-
-MUTATIONS: dict[str, Mutation] = {
-    "a lone voter that does not wait for its disk": Mutation(
-        ((Core, "_SyncObj__onBecomeLeader", _elected_alone),), CONFIGURATIONS["single"]
-    ),
-    "no trimming": Mutation(
-        ((Guard, "without_known", lambda guard, entries, last: entries),),
-        replace(TINY, network="unordered"),
-    ),
-    "no clamping": Mutation(
-        ((Guard, "clamped", lambda guard, commit, verified: commit),),
-        replace(TINY, network="unordered", isolations=0.8, proposals=40.0),
-    ),
-    "commit by unverified messages": Mutation(
-        (
-            (Guard, "commit_unverified", lambda guard, m: m.commit),
-            (Leading, "append_to", _bare_with_commit(Leading.append_to)),
-        ),
-        replace(COMPACT, isolations=0.8, proposals=30.0, reads=40.0),
-    ),
-    "send before sync": Mutation(((Replica, "route", _route_everything),), COMPACT),
-    "tick before sync": Mutation(((GroupJournal, "is_durable", ALWAYS),), COMPACT),
-    "votes counted, not voters": Mutation(
-        ((Voting, "counts_vote", yes), NO_PRE_VOTE, (Voting, "leader_is_alive", no)),
-        replace(SLOW_FIVE, duplicate=0.5),
-    ),
-    "reset again and again": Mutation(
-        (
-            (Leading, "accepts_reset", yes),
-            (Guard, "resume_at", lambda guard, previous, last: min(previous, last + 1)),
-        ),
-        replace(TINY, isolations=0.8, proposals=40.0),
-    ),
-    "no stale-term answer": Mutation(
-        ((Voting, "_tell_term", nothing),), replace(COMPACT, has_pre_votes=False, isolations=0.8)
-    ),
-    "reads before an own entry": Mutation(
-        ((Leading, "is_readable", property(lambda guard: guard.core.is_leader)),),
-        replace(Options(), reads=80.0, crashes=0.6),
-    ),
-    "lease survives a transfer": Mutation(
-        ((Leading, "is_lease_off", no),), replace(Options(), transfers=2.0, reads=80.0), 300
-    ),
-    "no margin": Mutation(
-        (),
-        Options(drift=0.1, reads=80.0).with_settings(clock_drift_margin=-1.0, **IMPATIENT),
-    ),
-    "a lease as long as the longest promise": Mutation(
-        ((leases, "follower_lease_s", lambda named_ms, settings: settings.election_min_s),),
-        Options(reads=80.0, isolations=0.8).with_settings(**IMPATIENT),
-    ),
-}
-
-
-def _vote_in_memory(journal: ObservedJournal, term: int, voted_for: int | None) -> None:
-    journal.term = term
-    journal.voted_for = None if voted_for is None else int(voted_for)
-
-
-def _vote_with_next_batch(journal: GroupJournal, term: int, voted_for: int | None) -> None:
-    journal.term = term
-    journal.voted_for = None if voted_for is None else int(voted_for)
-    journal._log.record_term(journal.group, term, journal.voted_for)
-
-
 def _acks_leave_early(replica: Replica, send: Callable[..., None]) -> None:
     guard = replica.guard
     kept = []
@@ -149,14 +76,6 @@ def _acks_leave_early(replica: Replica, send: Callable[..., None]) -> None:
     ROUTE(replica, send)
 
 
-def _lease_without_margin(guard: Guard, now: float) -> bool:
-    before, guard.settings = guard.settings, replace(guard.settings, clock_drift_margin=0.0)
-    try:
-        return RENEW_LEASE(guard, now)
-    finally:
-        guard.settings = before
-
-
 def trust_the_page_cache(log: NodeLog, *arguments: Any, is_last: bool) -> int | None:
     expected, tails = READ_SEGMENT(log, *arguments, is_last=is_last), arguments[-1]
     tails.update({number: (at + len(tail), b"") for number, (at, tail) in tails.items()})
@@ -165,111 +84,89 @@ def trust_the_page_cache(log: NodeLog, *arguments: Any, is_last: bool) -> int | 
 
 READ_SEGMENT = NodeLog._read_segment
 ROUTE = Replica.route
-RENEW_LEASE = Leading.renew_lease
 
+_NO_MAJORITY = "commit-without-majority"
+_STALE_LEASE = "stale-lease-read", "lease-outlives-election"
+_STUCK_FOLLOWER = r"not-converged: '[A-C]', \d+, \d+"
 
-@dataclass(frozen=True)
-class Bug:
-    """One mistake of the kind that people make, and where chance alone is to find it."""
-
-    patches: tuple[Patch, ...]
-    configuration: str
-    network: str
-
-    @property
-    def options(self) -> Options:
-        return replace(CONFIGURATIONS[self.configuration], network=self.network)
-
-
-BUGS: dict[str, Bug] = {
-    "a vote that is never written": Bug(
-        ((ObservedJournal, "setCurrentTerm", _vote_in_memory),), "votes", "unordered"
+BUGS = {
+    "a lone voter that does not wait for its disk": Bug(
+        ((Core, "_SyncObj__onBecomeLeader", _elected_alone),),
+        Harm(_NO_MAJORITY, options=_in("single")),
     ),
-    "a vote that is written with the next batch": Bug(
-        ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),), "votes", "unordered"
-    ),
-    "an ack before its fsync": Bug(((Replica, "route", _acks_leave_early),), "crashes", "fifo"),
-    "a last batch that is synced, but not written again": Bug(
-        ((NodeLog, "_read_segment", trust_the_page_cache),), "failed-syncs", "fifo"
-    ),
-    "an ack of another term counted": Bug(((Leading, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
         ((Guard, "without_known", lambda guard, entries, last: entries),),
-        "tiny",
-        "unordered",
+        Harm("committed-entry-removed", _NO_MAJORITY, options=_in("tiny", network="unordered")),
     ),
-    "a lease without a bound on clock drift": Bug(
-        ((Leading, "renew_lease", _lease_without_margin),), "drift", "fifo"
+    "commit by unverified messages": Bug(
+        (
+            (Guard, "commit_unverified", lambda guard, m: m.commit),
+            (Leading, "append_to", _bare_with_commit(Leading.append_to)),
+        ),
+        Harm("commit-mismatch", options=_in("compact", isolations=0.8, proposals=30.0, reads=40.0)),
+    ),
+    "send before sync": Bug(
+        ((Replica, "route", _route_everything),), Harm(_NO_MAJORITY, options=_in("compact"))
+    ),
+    "tick before sync": Bug(
+        ((GroupJournal, "is_durable", property(yes)),), Harm(_NO_MAJORITY, options=_in("compact"))
+    ),
+    "votes counted, not voters": Bug(
+        (
+            (Voting, "counts_vote", yes),
+            (Elections, "has_pre_votes", yes),
+            (Voting, "leader_is_alive", no),
+        ),
+        Harm(
+            "two-leaders",
+            "leader-incomplete",
+            options=_in("slow", network="unordered", duplicate=0.5),
+        ),
+    ),
+    "reset again and again": Bug(
+        (
+            (Leading, "accepts_reset", yes),
+            (Guard, "resume_at", lambda guard, previous, last: min(previous, last + 1)),
+        ),
+        Harm(_STUCK_FOLLOWER, options=_in("tiny", isolations=0.8, proposals=40.0)),
+    ),
+    "no stale-term answer": Bug(
+        ((Voting, "_tell_term", nothing),),
+        Harm(_STUCK_FOLLOWER, options=_in("compact", has_pre_votes=False, isolations=0.8)),
+    ),
+    "reads before an own entry": Bug(
+        ((Leading, "is_readable", property(lambda guard: guard.core.is_leader)),),
+        Harm("stale-lease-read", "stale-barrier-read", options=Options(reads=80.0, crashes=0.6)),
+    ),
+    "lease survives a transfer": Bug(
+        ((Leading, "is_lease_off", no),),
+        Harm(*_STALE_LEASE, options=Options(transfers=2.0, reads=80.0)),
+    ),
+    "no margin": Bug(
+        (_world_with(lambda options: options.with_settings(clock_drift_margin=-1.0)),),
+        Harm(*_STALE_LEASE, options=Options(drift=0.1, reads=80.0).with_settings(**IMPATIENT)),
+    ),
+    "a lease as long as the longest promise": Bug(
+        ((leases, "follower_lease_s", lambda named_ms, settings: settings.election_min_s),),
+        Harm(*_STALE_LEASE, options=Options(reads=80.0, isolations=0.8).with_settings(**IMPATIENT)),
+    ),
+    "a clock that stops in suspension": Bug(
+        (_world_with(lambda options: replace(options, has_boot_clock=False)),),
+        Harm(*_STALE_LEASE, options=_in("suspended")),
+    ),
+    "an ack before its fsync": Bug(
+        ((Replica, "route", _acks_leave_early),), Harm(_NO_MAJORITY, options=_in("crashes"))
+    ),
+    "a last batch that is synced, but not written again": Bug(
+        ((NodeLog, "_read_segment", trust_the_page_cache),),
+        Harm("recovery", "Corruption: segment", options=_in("failed-syncs", failed_syncs=1.5)),
     ),
     "a lease that a syncing leader renews without acks": Bug(
-        (broken.LEASE_BY_SENDING,), "stalls", "fifo"
+        (broken.LEASE_BY_SENDING,), Harm(*_STALE_LEASE, options=_in("stalls"))
     ),
     "a lease that outlasts its acks during a sync": Bug(
-        (broken.LEASE_WHILE_SYNCING,), "stalls", "fifo"
+        (broken.LEASE_WHILE_SYNCING,), Harm(*_STALE_LEASE, options=_in("stalls"))
     ),
 }
-
-
-def _sane(settings: Settings) -> Settings:
-    return replace(settings, clock_drift_margin=0.2)
-
-
-def search(mutation: Mutation | Bug, seeds: Iterable[int]) -> tuple[int, Exception] | None:
-    """The first seed that shows the violation."""
-    with mutated(mutation.patches):
-        for seed in seeds:
-            try:
-                simulate(seed, mutation.options)
-            except Exception as error:  # noqa: BLE001 - any of them is what is looked for
-                return seed, error
-    return None
-
-
-def search_all(seeds: int, names: list[str]) -> int:
-    """Find every bug by chance; the number of those that were missed."""
-    missed = 0
-    for name in names or BUGS:
-        bug = BUGS[name]
-        found = search(bug, range(seeds))
-        where = f"{bug.configuration}/{bug.network}"
-        if found is None:
-            missed += 1
-            print(f"{name}: {where}: NOT FOUND in {seeds} seeds", flush=True)
-            continue
-        seed, error = found
-        kind = error.kind if isinstance(error, Violation) else type(error).__name__
-        print(f"{name}: {where} seed {seed}: {kind}: {str(error)[:100]}", flush=True)
-    return missed
-
-
-def main(argv: list[str]) -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("names", nargs="*")
-    parser.add_argument("--seeds", type=int, default=0)
-    parser.add_argument("--control", action="store_true")
-    parser.add_argument("--search", type=int, default=0, metavar="SEEDS")
-    arguments = parser.parse_args(argv)
-    if arguments.search:
-        return 1 if search_all(arguments.search, arguments.names) else 0
-    missed = 0
-    for name in arguments.names or MUTATIONS:
-        mutation = MUTATIONS[name]
-        seeds = arguments.seeds or mutation.seeds
-        if arguments.control:
-            sane = replace(mutation.options, settings=_sane(mutation.options.settings))
-            mutation = replace(mutation, patches=(), options=sane)
-        found = search(mutation, range(seeds))
-        if found is None:
-            missed += 1
-            print(f"{name}: nothing in {seeds} seeds", flush=True)
-        else:
-            seed, error = found
-            kind = error.kind if isinstance(error, Violation) else type(error).__name__
-            print(f"{name}: seed {seed}: {kind}: {str(error)[:120]}", flush=True)
-    if arguments.control:
-        missed = len(arguments.names or MUTATIONS) - missed
-    return 1 if missed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+MUTATIONS = {name: bug.patches for name, bug in BUGS.items()}
+HARMS = {name: bug.harm for name, bug in BUGS.items()}

@@ -299,6 +299,8 @@ class SimNode:
         if group == self.world.options.hostile_group:
             self.world.stats["failed by nonsense"] += 1
             return
+        if isinstance(error, Violation):
+            raise error  # a checker's, which the replica has taken for its own failure
         raise Violation("fatal", f"{self.name} group {group}: {error!r}") from error
 
     # ApplySink

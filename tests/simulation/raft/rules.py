@@ -246,7 +246,11 @@ RULES: dict[str, tuple[Rule, ...]] = {
         ),
     ),
     "Elections": (
-        Rule("A vote is durable before it is sent", by_chance="a vote that is never written"),
+        Rule(
+            "A vote is durable before it is sent",
+            directed_elections.vote_before_a_restart,
+            (broken.VOTE_IN_MEMORY,),
+        ),
         Rule(
             "Voters are counted, not votes",
             directed.one_voter_counts_once,
@@ -429,7 +433,8 @@ RULES: dict[str, tuple[Rule, ...]] = {
         ),
         Rule(
             "Terms, entries and truncations go through one ordered log",
-            by_chance="a vote that is written with the next batch",
+            directed_elections.vote_before_its_sync,
+            (broken.VOTE_WITH_NEXT_BATCH,),
         ),
         Rule(
             "A commit index never lies past the end of the log",
@@ -493,7 +498,8 @@ RULES: dict[str, tuple[Rule, ...]] = {
         ),
         Rule(
             "A lease is shorter than the follower lease, by the bound on clock drift",
-            by_chance="a lease without a bound on clock drift",
+            directed_elections.slow_leader_among_fast_followers,
+            (broken.LEASE_WITHOUT_MARGIN,),
         ),
         Rule(
             "A lease ends when a transfer begins",

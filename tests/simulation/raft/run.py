@@ -3,9 +3,10 @@
     python -m tests.simulation raft --spread --seeds 0:10000       a seed has one column (configuration, network)
     python -m tests.simulation raft --seeds 0:200 [--network fifo] [--config NAME]     every seed in every column
     python -m tests.simulation raft --replay SEED [--config NAME --network NETWORK]   again, exactly, with its trace
+    python -m tests.simulation raft --mutations [--only WORD]      search for the planted bugs
 
 A column is a configuration on a network; a line for each says what happened, a violation prints its seed. What
-replays is decided by seed and code alone, not by the machine or PYTHONHASHSEED (`replays.py` holds proof).
+replays is decided by seed and code alone, not by the machine or PYTHONHASHSEED.
 """
 
 import argparse
@@ -134,10 +135,12 @@ def columns(
     ]
 
 
-def simulate_spread(seed: int, *, is_tracing: bool = False) -> World:
-    """Run one seed in the column that `--spread` gives it."""
+def simulate_spread(
+    seed: int, *, is_tracing: bool = False, options: Options | None = None
+) -> World:
+    """Run one seed with these options, or in the column that `--spread` gives it."""
     every = columns()
-    return simulate(seed, every[seed % len(every)][1], is_tracing=is_tracing)
+    return simulate(seed, options or every[seed % len(every)][1], is_tracing=is_tracing)
 
 
 def report(seed: int, options: Options) -> str:

@@ -1,7 +1,7 @@
 """Scenarios of follower leases, candidates and terms; see `directed.py`."""
 
 from tests.simulation.options import SETTINGS, Violation
-from tests.simulation.raft.scenarios.directed import GROUP, Stage, stale_lease
+from tests.simulation.raft.scenarios.directed import FAR, GROUP, Stage, stale_lease
 
 
 def own_promise() -> str:
@@ -76,3 +76,61 @@ def snapshot_of_a_later_term() -> str:
         return violation.kind
     terms = [entry[2] for entry in stage.node("C").journal(GROUP)]
     return "" if terms == sorted(terms) else f"terms fall along the log: {terms}"
+
+
+def vote_before_a_restart(*, is_synced: bool = True) -> str:
+    """A and C stand in the same term. B hears A first and restarts: it must not give C a second vote."""
+    stage = Stage()
+    stage.lead("B")
+    voter = stage.node("B")
+    voter.crash()
+    voter.restart()
+    _pause_without_elections(stage)
+    for candidate in "CA":
+        stage.campaign(candidate, "", 0.0)
+        stage.deliver(candidate, "B")  # the pre-vote
+        stage.deliver("B", candidate)
+    assert stage.replica("A").term == stage.replica("C").term > stage.replica("B").term
+    honest = voter.disk.append
+    if not is_synced:
+        voter.disk.append = lambda *_: None
+    stage.deliver("A", "B")
+    stage.deliver("B", "A")
+    assert stage.leads("A") or not is_synced
+    voter.crash()
+    voter.disk.append = honest
+    voter.restart()
+    _pause_without_elections(stage)
+    try:
+        stage.deliver("C", "B")
+        stage.deliver("B", "C")
+    except Violation as violation:
+        return violation.kind
+    return ""
+
+
+def vote_before_its_sync() -> str:
+    """Likewise, but B dies before its disk has the vote."""
+    return vote_before_a_restart(is_synced=False)
+
+
+def slow_leader_among_fast_followers() -> str:
+    """The clocks differ by as much as the margin allows, and C stands as soon as the follower leases have ended."""
+    stage = Stage()
+    for name, rate in zip("ABC", (0.9, 1.1, 1.1), strict=True):
+        stage.node(name).clock_rate = rate
+    stage.lead("A")
+    try:
+        for _ in range(50):
+            if stage.campaign("C", "BC", 0.02):
+                return stale_lease(stage, "A", "C", "BC")
+    except Violation as violation:
+        return violation.kind
+    raise AssertionError("C was never elected")
+
+
+def _pause_without_elections(stage: Stage) -> None:
+    """Let all follower leases end, also the one that a start assumes."""
+    for name in stage.names:
+        stage.replica(name)._core._SyncObj__raftElectionDeadline = stage.world.now + FAR
+    stage.pause(2 * SETTINGS.election_min_s)
