@@ -78,13 +78,22 @@ RULES = (
             "simulation/scenes/costs/",
             "simulation/scenes/disks/",
             "simulation/scenes/late_copies/",
+            # The conversion of a disk, erasure, and the guard of a switch.
+            "simulation/encryption/test_hidden_keys.py::test_a_conversion",
+            "simulation/encryption/test_hidden_keys.py::test_no_key",
+            "simulation/erasures/",
+            "simulation/regions/test_*eras",
+            "local/backups/test_erased_past.py",
+            "local/rewinding/past/test_erase",
+            "local/rewinding/past/test_slips.py",
+            "integration/moving/switching/",
         ),
     ),
     ("scenes", ("simulation/scenes/",)),
     ("simulation", ("simulation/", "model/", "integration/test_regions_together.py")),
     ("damage", ("damage/",)),
     ("faults", ("cluster/faults/",)),
-    ("backups", ("cluster/backups/", "cluster/encryption/", "local/backups/test_erased_past.py")),
+    ("backups", ("cluster/backups/", "cluster/encryption/")),
     (
         "commands",
         (

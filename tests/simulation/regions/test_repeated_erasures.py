@@ -91,10 +91,13 @@ def test_a_table_that_goes_before_the_first_step_is_erased_up_to_its_end():
             erase(scene, scene.a, "own")
             scene.wait(5.0)
             assert set(GONE) < items_in(scene.a, "own").keys()
+            before_us = min(admin.wall_s() for admin in scene.a.admins) * 1e6
             call(scene.a, "DeleteTable", TableName="own")
             scene.until(lambda: "own" not in catalog_of(scene).view.tables, "not-deleted")
         await_done(scene, scene.a, "own")
         (row,) = records(scene)
-        assert row.at_us > row.asked_us + 5_000_000, "its last backup would give the items back"
+        assert row.at_us >= before_us > row.asked_us + 4_000_000, (
+            "its last backup would give the items back"
+        )
 
     play(script, 0, letters="ab")
