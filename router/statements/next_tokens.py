@@ -1,7 +1,7 @@
 """The NextToken of a SELECT: base64 of `[version, the statement's digest, a key or the number of a range]`.
 
-Version 1 is JSON, which takes six characters for a control character, so long
-keys may not fit into a request. Such a token has version 2, in MessagePack, where the longest keys fit twice over.
+Version 1 is JSON, which takes six characters for a control character, so long keys may not fit into a request.
+Such a token has version 2, in MessagePack, where the longest keys fit twice over.
 
 These two belong to a read of partition keys in the order of the statement, which 1.0.0rc2 has begun. Version 3,
 also in MessagePack, belongs to a read in the order of the keys. A read keeps its order, or it would skip and
