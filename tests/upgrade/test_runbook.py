@@ -13,6 +13,8 @@ import pytest
 from botocore import xform_name
 from botocore.exceptions import ClientError
 
+from proto.control_pb2 import NodeStatusRequest
+from proto.control_pb2_grpc import StorageControlStub
 from proto.wire.full_disks import CLIENT_MESSAGE
 from proto.wire.releases import PREVIOUS_RELEASE, RELEASE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
@@ -69,6 +71,14 @@ class OnCall:
             each for each in json.loads(done.stdout)["checks"] if each["check"] == "health"
         )
         return [each["text"] for each in health["findings"]]
+
+
+def has_run_beside(cluster, name, newer):
+    """Whether a process was heard well after the start of a newer one, which else counts as its successor."""
+    with grpc.insecure_channel(cluster.process(NODES[1])["grpc"]) as channel:
+        status = StorageControlStub(channel).NodeStatus(NodeStatusRequest(), timeout=STEP_S)
+    entries = {each.name: each for each in status.roster.entries if each.has_link}
+    return newer in entries and entries[name].silent_s + 1 < entries[newer].known_s
 
 
 def refuses_puts(client, table):
@@ -189,6 +199,7 @@ def test_the_first_command_names_the_cause(tmp_path):
         on_call.sees(0, "^scaled-away router .* stopped")
         stack.enter_context(started(tmp_path / "router.log", *router, "--name=router-1"))
         on_call.sees(0, "^router-1 router .*%.* up$")
+        wait_until(lambda: has_run_beside(cluster, "router-0", "router-1"), STEP_S, "a heartbeat")
 
         # A host without power closes no connection, and neither does a process that is paused.
         host = (NODES[0], "router-0", "admin-0")
