@@ -9,6 +9,8 @@ from admin.triggers.owner import Owner
 from admin.triggers.targets.destinations import KinesisStream
 from storagenode.workers.streams.destinations import DestinationBacklogs
 from tests.simulation.patching import rewritten
+from tests.simulation.planted import Harm
+from tests.simulation.triggers.play import CalmRun
 
 MUTATIONS = {
     "a child does not wait for its parent": rewritten(
@@ -50,6 +52,22 @@ MUTATIONS = {
     ),
     "a request has two changes of an item": (KinesisStream, "keeps_order", True),
 }
+_REPEAT = Harm("repeat", preset=CalmRun)
+HARMS = {
+    "a child does not wait for its parent": Harm("gap"),
+    "the fastest lane is stored": Harm("gap"),
+    "lanes that are ahead are forgotten": _REPEAT,
+    "lanes are not by item": Harm("gap"),
+    "a window's state is not stored": Harm("gap: windowed"),
+    "a partial failure counts as a success": Harm("gap"),
+    "what is given up is not reported": Harm("gap: poisoned"),
+    "a handover does not wait for calls": _REPEAT,
+    "a handover stores no positions": _REPEAT,
+    "each owner chooses an origin": Harm("gap", "not-delivered"),
+    "stored positions are not read": _REPEAT,
+    "a request has two changes of an item": Harm("gap: kinesis"),
+}
+
 ENDING_MUTATIONS = {
     "a reader finishes without looking at its stream's end": rewritten(
         Reader,
@@ -66,4 +84,12 @@ ENDING_MUTATIONS = {
         lambda after, last, _: max(last - after, 0),
     ),
     "nothing is kept for a destination": (DestinationBacklogs, "needs_from", lambda *_: None),
+}
+ENDING_HARMS = {
+    "a reader finishes without looking at its stream's end": Harm("lost-in-silence"),
+    "a stream that has expired is not accounted for": Harm(
+        "lost-in-silence", "not-balanced: Stream not found"
+    ),
+    "positions are taken for changes": Harm(r"not-balanced: \d+ changes, but"),
+    "nothing is kept for a destination": Harm("gap: kinesis"),
 }

@@ -78,16 +78,20 @@ class TriggerFate(Fate):
 
 
 class Triggers(TableWorkload):
-    """Raises counters, and changes the triggers on their table. If `is_calm`, no change may arrive twice."""
+    """Raises counters, and changes the triggers on their table. If `is_calm`, no change may arrive twice.
+
+    The seed draws the consumers, unless `names` has some of `CONSUMERS`.
+    """
 
     table = TABLE
 
-    def __init__(self, cluster, *, is_calm=False):
+    def __init__(self, cluster, *, is_calm=False, names=()):
         super().__init__(cluster)
         world = self.world
         for admin in cluster.admins:
             admin.options = replace(admin.options, triggers=OPTIONS)
-        names = ["kinesis"] if world.seed % 5 == 0 else self.rng.sample(list(CONSUMERS), 2)
+        if not names:
+            names = ["kinesis"] if world.seed % 5 == 0 else self.rng.sample(list(CONSUMERS), 2)
         self.consumers = {name: CONSUMERS[name](world, name, is_calm) for name in names}
         self._has_stream = names != ["kinesis"]
 
@@ -253,15 +257,22 @@ class Triggers(TableWorkload):
 
 class Run(Preset):
     faults_s = 11.0
+    calm_every = 4
+    consumers = ()
 
     def __init__(self, world, directory, _error_log):
-        cluster, is_calm = (
-            Cluster(world, directory, Site(REGION, "", {}, 3, 1, 2)),
-            world.seed % 4 == 0,
-        )
+        cluster = Cluster(world, directory, Site(REGION, "", {}, 3, 1, 2))
+        is_calm = world.seed % self.calm_every == 0
         self.world, self.fate = world, TriggerFate(cluster)
         self.fate.is_on = not is_calm
-        self.parts = [Triggers(cluster, is_calm=is_calm)]
+        self.parts = [Triggers(cluster, is_calm=is_calm, names=self.consumers)]
+
+
+class CalmRun(Run):
+    """A run in which every repeat is a violation. Poisoned changes hold some lanes back."""
+
+    calm_every = 1
+    consumers = ("poisoned", "kinesis")
 
 
 simulate = partial(workload.simulate, preset=Run)

@@ -1,13 +1,15 @@
-"""A reader of a stream does not stay at a replica that is cut off from its group, and so hears of no change."""
+"""A reader of a feed does not stay at a replica that is cut off from its group, and so hears of no change."""
 
-from tests.simulation.clusters.copies import call
+from catalog.rows import CATALOG_GROUP
+from tests.simulation.clusters.copies import call, create
 from tests.simulation.triggers.scenes import TABLE, staged_scene
 
 
-def cut_leader_off(scene):
-    """Part the table's leader from the other nodes and the writing router, but not from readers."""
+def cut_leader_off(scene, *, of_catalog=False):
+    """Part the table's or the catalog's leader from the other nodes and the writing router, but no reader."""
     cluster, (row,) = scene.cluster, scene.partitions()
-    leader = next(node for node in cluster.nodes if node.replicas[row.group].status.is_leading)
+    group = CATALOG_GROUP if of_catalog else row.group
+    leader = next(node for node in cluster.nodes if node.replicas[group].status.is_leading)
     for other in (*cluster.nodes, cluster.routers[0]):
         if other is not leader:
             cluster.network.block(leader, other, 600.0)
@@ -42,3 +44,12 @@ def test_get_records_goes_on_at_the_new_leader(tmp_path):
         cut_leader_off(scene)
         scene.write("a")
         assert any(read("GetRecords", **iterator).get("Records") for _ in range(10))
+
+
+def test_a_copy_of_the_catalog_goes_on_at_the_new_leader(tmp_path):
+    """The second router gets no request, so only the catalog's feed can tell it of the table."""
+    with staged_scene(tmp_path, routers=2) as scene:
+        follower = scene.cluster.routers[1].product.catalog
+        cut_leader_off(scene, of_catalog=True)
+        create(scene.cluster, "later")
+        scene.until(lambda: "later" in follower.view.tables, "not-followed")
