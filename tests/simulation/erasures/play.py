@@ -1,5 +1,8 @@
 """One run: the seed draws the order of a story's steps, and what each acts on. Then its past is restored."""
 
+from collections.abc import Callable
+from typing import Any
+
 from tests.simulation.clusters.world import World
 from tests.simulation.erasures.history import Table
 from tests.simulation.erasures.stage import KEYS, Stage, play
@@ -135,6 +138,10 @@ class Story:
         stage.set_back(erase, self._key, restarts=rng.random() < 0.3)
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """Run a seed, and return its world."""
-    return play(lambda stage: Story(stage).play(), seed, is_tracing=is_tracing)
+def _story(stage: Stage) -> None:
+    Story(stage).play()
+
+
+def simulate(seed: int, *, script: Callable[[Stage], None] = _story, **options: Any) -> World:
+    """Run a seed, and return its world. `script` may be one of `scenes.py`, and `options` are those of `play`."""
+    return play(script, seed, **options)

@@ -2,16 +2,11 @@
 
 import pytest
 
-from tests.simulation.running import find_planted
+from tests.simulation.erasures.mutations import MUTATIONS
+from tests.simulation.planted import find_bug
 
 
-@pytest.mark.parametrize(
-    "bug",
-    [
-        "a past is filtered by its table's name",
-        "an ancestor is covered past the fork",
-        "the time is raised at the end",
-    ],
-)
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
-    find_planted("erasures", bug, range(12))
+    find_bug("erasures", bug)

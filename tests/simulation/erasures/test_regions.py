@@ -6,63 +6,16 @@ from admin.control.access.gate import Gate
 from admin.control.erasures.eraser import Eraser
 from admin.control.jobs import NotYet
 from tests.simulation.clusters.copies import images_of
-from tests.simulation.erasures.mutations import MUTATIONS
+from tests.simulation.erasures.scenes import ADA, OTHER, away, set_back
 from tests.simulation.erasures.stage import play
-from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, nothing
 from tests.simulation.regions.restores import TABLE
 from tests.simulation.regions.test_erasures import await_done
 from tests.support.erasing import erase_fields
 
-ADA, UNSENT, OTHER = "t0#0", "t0#1", "t1#0"
-
-
-def away(stage):
-    table = stage.shared
-    for key in (ADA, OTHER):
-        stage.put(table, "b", key)
-    before = stage.back_up(table, "a")
-    stage.part()
-    stage.put(table, "b", UNSENT)
-    assert stage.erase(table, "a", "t0#") == 4
-    stage.put(table, "a", ADA)
-    later = stage.back_up(table, "a"), stage.point(table, "a")
-    stage.update(table, "b", ADA)  # the newest version, and built on the erased item
-    unaware = stage.back_up(table, "b")
-    stage.meet()
-    assert [sorted(each.items) for each in (before, *later, unaware)] == [
-        [OTHER],
-        [ADA, OTHER],
-        [ADA, OTHER],
-        [OTHER],
-    ]
-    assert table.items["b"][ADA] == later[0].items[ADA]
-    for moment in list(stage.history.moments):
-        stage.check_moment(moment)
-
 
 def test_a_key_that_is_used_again_while_a_region_is_away_stays_in_tables_and_backups():
     play(away, 0)
-
-
-def set_back(writer, *, restarts=False):
-    def script(stage):
-        table = stage.shared
-        for key in (ADA, OTHER):
-            stage.put(table, "a", key)
-
-        def erase():
-            assert stage.erase(table, "a", ADA) == 0
-            stage.put(table, writer, ADA)
-
-        stage.set_back(erase, ADA, restarts=restarts)
-        stage.scene.until(lambda: stage.is_called_free("a"), "not-erased")
-        stage.update(table, "b", ADA)
-        assert len(table.items["a"][ADA]) == 2
-        for moment in list(stage.history.moments):
-            stage.check_moment(moment)
-
-    return script
 
 
 @pytest.mark.parametrize(("writer", "has_store"), [("a", True), ("b", False)])
@@ -70,22 +23,6 @@ def test_an_update_in_a_restored_region_brings_nothing_back_and_takes_no_later_w
     writer, has_store
 ):
     play(set_back(writer, restarts=not has_store), 0, has_store=has_store)
-
-
-@pytest.mark.parametrize(
-    ("bug", "script", "kind"),
-    [
-        ("the time is raised at the end", away, "item-missing"),
-        ("an erased version that arrives is stored", away, "erased-item-back"),
-        ("an erased version is deleted, not retracted", away, "item-missing"),
-        ("a restored region makes no further cut", set_back("a"), "erased-item-back"),
-        ("a restored region withholds nothing", set_back("a"), "erased-item-back"),
-    ],
-    ids=lambda each: each if isinstance(each, str) else "",
-)
-def test_the_check_finds(bug, script, kind):
-    with mutated(MUTATIONS[bug]), pytest.raises(Violation, match=kind):
-        play(script, 0, has_store=script is away)
 
 
 async def held(*_):
