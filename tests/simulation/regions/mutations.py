@@ -1,17 +1,17 @@
-"""Rules of replication between regions switched off, one at a time: each must be missed within 300 seeds."""
+"""Rules of replication between regions switched off, one at a time, and the harm that each then does."""
 
 from typing import Any
 
 from msgspec import structs
 
-import storagenode.feed.feed_state
 import storagenode.replicas.leading.feed
 import storagenode.replicas.replica
 import storagenode.workers.regions.batches
 from catalog.global_tables import next_steps
 from proto.wire.link import Link
 from proto.wire.messages import Write
-from proto.wire.region_messages import SentTo, Version
+from proto.wire.region_messages import Version
+from router.regions import service
 from router.regions.service import RegionService
 from runtime.cluster import table_rules
 from storagenode.engines.engine import TOMBSTONES
@@ -21,10 +21,14 @@ from storagenode.replicas.versions import NO_VERSION, versioned_mutations
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
-from storagenode.workers.regions import tombstones
+from storagenode.workers.regions import sender, tombstones
 from storagenode.workers.regions.batches import RegionBatch
 from storagenode.workers.regions.sender import _Sender
-from tests.simulation.patching import yes
+from tests.simulation.patching import nothing, rewritten, yes
+from tests.simulation.planted import Harm
+from tests.simulation.regions import scenes
+from tests.simulation.regions.renewals import CUT_OFF, LATE_UNDELIVERED, UNDELIVERED
+from tests.simulation.regions.truth import AHEAD_MAX_S
 
 
 def _without_deletions(*args: Any) -> Any:
@@ -79,11 +83,6 @@ def _keep_peers(state: Any, *args: Any) -> Any:
     return structs.replace(change, sent=[*change.sent, *kept])
 
 
-def _begin_at_split(sent: SentTo, position: int) -> SentTo:
-    """The new part of a partition leaves what was before it to the old one."""
-    return structs.replace(sent, position=position)
-
-
 _REPLICATION_RULE = table_rules._replication_rule
 
 
@@ -94,6 +93,13 @@ def _rule_while_a_peer_stays(table: Any) -> Any:
 
 
 _BATCHES = storagenode.workers.regions.batches
+_ONLY_OWN_KEYS = rewritten(
+    _BATCHES,
+    "next_batch",
+    "!= CAUSE_REGION:",
+    "!= CAUSE_REGION and source.start <= record.key < source.end:",
+)
+"""A partition that has split sends no earlier change of the keys that it has given away."""
 
 
 def _take_all(self: RegionService, region: str) -> None:
@@ -105,7 +111,7 @@ def _expire_all(self: ExpiryTurns, *_: Any) -> bool:
     return True
 
 
-MUTATIONS: dict[str, tuple[Any, str, Any]] = {
+MUTATIONS: dict[str, Any] = {
     "deletions leave no record": (
         storagenode.replicas.replica,
         "versioned_mutations",
@@ -120,11 +126,50 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "clocks that are wrong believed": (LeaderVersions, "refuses", _believe_clocks),
     "clocks of others not heeded": (LeaderVersions, "refuses", _ignore_clocks),
     "regions that left are sent to": (storagenode.replicas.leading.feed, "configured", _keep_peers),
-    "splits leave changes behind": (storagenode.feed.feed_state, "_inherited", _begin_at_split),
-    "whoever answers is the region": (RegionService, "_check_meant", _take_all),
+    "splits leave changes behind": (sender, *_ONLY_OWN_KEYS[1:]),
+    "whoever answers is the region": [
+        (RegionService, "_check_meant", _take_all),
+        (service, "_check_members", nothing),
+    ],
     "expired items deleted by all": (ExpiryTurns, "is_ours", _expire_all),
     "changes gone with their table": (next_steps, "_has", yes),
     "replicas that go are no peers": (table_rules, "_replication_rule", _rule_while_a_peer_stays),
+}
+
+
+def _in_scene(script: Any, violation: str, ahead_s: float = 0.0) -> Harm:
+    return Harm(violation, preset=scenes.Scene, script=script, ahead_s=ahead_s)
+
+
+HARMS = {
+    "deletions leave no record": _in_scene(scenes.late_writes, "taken-back"),
+    "noted before it is taken": _in_scene(scenes.late_writes, "regions-differ"),
+    "changes of others sent on": Harm("never-written"),
+    "of two at one time the first stays": _in_scene(
+        scenes.writes_behind_a_fast_clock, "regions-differ", 30.0
+    ),
+    "older versions replace newer ones": _in_scene(scenes.late_writes, "taken-back"),
+    "what is in flight is not looked at": _in_scene(scenes.two_versions_at_once, "regions-differ"),
+    # A partition refuses what is older than the deletions that it has forgotten, so the harm is a lost write.
+    "deletions forgotten at once": _in_scene(scenes.late_writes, "regions-differ: own"),
+    "clocks that are wrong believed": _in_scene(
+        scenes.write_by_a_wrong_clock, "clock-believed", 2 * AHEAD_MAX_S
+    ),
+    "clocks of others not heeded": _in_scene(
+        scenes.writes_behind_a_fast_clock, "written-under", 30.0
+    ),
+    "regions that left are sent to": _in_scene(
+        scenes.writes_after_a_replica_has_left, "changes-stay"
+    ),
+    "splits leave changes behind": _in_scene(scenes.split_with_unsent_changes, "regions-differ"),
+    "whoever answers is the region": _in_scene(scenes.address_of_another_region, "regions-differ"),
+    "expired items deleted by all": _in_scene(scenes.Scene.let_items_expire, "expired-elsewhere"),
+    "changes gone with their table": _in_scene(
+        scenes.last_peer_dropped_with_an_unsent_write, "dropped-with-changes"
+    ),
+    "replicas that go are no peers": _in_scene(
+        scenes.last_peer_dropped_with_an_unsent_write, "not-handed-over"
+    ),
 }
 
 _STAMPED_NOW = (Expirer, "_versions", lambda *_: None)
@@ -144,3 +189,11 @@ EXPIRY_MUTATIONS: dict[str, Any] = {
     "due items are not looked up": _NOT_LOOKED_UP,
 }
 """The planted bugs of `renewals.py`."""
+EXPIRY_HARMS = {
+    "a region expires by itself, with a new write": Harm("live-item-expired", fault=CUT_OFF),
+    "an expiry has the present time": Harm(
+        "not-as-written: written late", fault=LATE_UNDELIVERED, fates=("written late",)
+    ),
+    "other regions are not asked": Harm("live-item-expired", fault=CUT_OFF),
+    "due items are not looked up": Harm("live-item-expired", fault=UNDELIVERED),
+}

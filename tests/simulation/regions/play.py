@@ -96,10 +96,12 @@ QUICK_REPAIRS = (
 class Region(Cluster):
     """A cluster, and what is known of it."""
 
-    def __init__(self, world: World, directory: Path, letter: str, network: RegionNetwork) -> None:
+    def __init__(
+        self, world: World, directory: Path, letter: str, network: RegionNetwork, nodes: int
+    ) -> None:
         regions = {name: f"{name}:7200" for name in REGIONS.values()}
         routers = world.rng.choice((1, 1, 2))
-        site = Site(REGIONS[letter], f"{letter}.", regions, 3, routers)
+        site = Site(REGIONS[letter], f"{letter}.", regions, nodes, routers)
         super().__init__(world, directory, site, network)
         self.region = site.region
         network.balanced[regions[self.region]] = [router.name for router in self.routers]
@@ -159,6 +161,9 @@ def _has_only_senders(seed: int) -> bool:
 class Run(Preset):
     """One seed."""
 
+    nodes = 3
+    """The storage nodes of each region."""
+
     @classmethod
     def bounds_of(cls, seed: int) -> tuple[Patch, ...]:
         backlog = [(cluster_processes, "REGION_BACKLOG_MAX", 10**6)] * _has_only_senders(seed)
@@ -168,7 +173,8 @@ class Run(Preset):
         self.world = world
         self.network = RegionNetwork(world)
         self.regions = {
-            name: Region(world, directory, letter, self.network) for letter, name in REGIONS.items()
+            name: Region(world, directory, letter, self.network, self.nodes)
+            for letter, name in REGIONS.items()
         }
         self._by_letter = {letter: self.regions[name] for letter, name in REGIONS.items()}
         self.expiries = Expiries(world)

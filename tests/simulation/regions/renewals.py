@@ -126,6 +126,7 @@ class Renewals:
             scene.cut_off(scene.network.reconnect)
             scene.wait(6.0)
             yield
+            scene.wait(3.0)  # so that the deletions come later by every clock
             is_held = False
 
     def _stop(self) -> None:
@@ -183,7 +184,19 @@ def _at_random(fault: str, scene: Scene) -> None:
     Renewals(scene).play(fault, fates, switches_off=rng.random() < 0.25)
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """Run a seed, and return its world. Seeds take the faults in turn, and every third has three regions."""
+def simulate(
+    seed: int, *, fault: str = "", fates: Sequence[str] = FATES, is_tracing: bool = False
+) -> World:
+    """Run a seed, and return its world. Seeds take the faults in turn, and every third has three regions.
+
+    With `fault`, items of these fates meet that one, in two regions.
+    """
+    if fault:
+        return play(
+            lambda scene: Renewals(scene).play(fault, fates),
+            seed,
+            letters="ab",
+            is_tracing=is_tracing,
+        )
     script = partial(_at_random, FAULTS[seed % len(FAULTS)])
     return play(script, seed, letters="abc" if seed % 3 == 2 else "ab", is_tracing=is_tracing)

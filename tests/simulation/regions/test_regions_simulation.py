@@ -1,18 +1,16 @@
-"""A few seeds of three simulated regions; `make simulate` runs more."""
+"""The bugs that the simulator `regions` must find, and a region that is restored."""
 
 import pytest
 
+from tests.simulation.planted import find_bug
 from tests.simulation.regions import restores
-from tests.simulation.running import find_planted, passing
+from tests.simulation.regions.mutations import MUTATIONS
 
 
-@pytest.mark.parametrize("seed", [0, 1])
-def test_regions_end_alike(seed):
-    passing("regions", seed)
-
-
-def test_a_planted_bug_is_found():
-    find_planted("regions", "changes of others sent on", range(5))
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("bug", MUTATIONS)
+def test_a_planted_bug_is_found(bug):
+    find_bug("regions", bug)
 
 
 def test_a_region_restored_from_an_older_copy_is_brought_up_to_date():

@@ -6,10 +6,10 @@ import pytest
 
 from storagenode.workers.expiry import other_regions
 from tests.simulation.clusters.copies import call, contents, images_of
+from tests.simulation.planted import find_bug
 from tests.simulation.regions.mutations import EXPIRY_MUTATIONS
 from tests.simulation.regions.renewals import FATES, FAULTS, LATE_UNDELIVERED, Renewals
 from tests.simulation.regions.restores import HOURS_S, TABLE, play
-from tests.simulation.running import find_planted
 
 
 @pytest.mark.parametrize("switches_off", [False, True], ids=["left on", "switched off"])
@@ -25,7 +25,7 @@ def test_only_what_has_expired_everywhere_goes(fault, switches_off):
 
 @pytest.mark.parametrize("bug", EXPIRY_MUTATIONS)
 def test_a_planted_bug_is_found(bug):
-    find_planted("renewals", bug, range(60))
+    find_bug("renewals", bug)
 
 
 def write_session(scene, life_s):
