@@ -10,6 +10,7 @@ Scenes use the first two modules. The others are the simulator `strong`; read `p
     lost_regions.py  what must hold when the only fault is a lost region
     streams.py       what must hold of streams
     checks.py        what must hold of votes, and of all clusters in the end
+    scenes.py        directed scenes that find the planted bugs
     mutations.py     the planted bugs
     set_backs/       another simulator, in which the catalogs go back in time
 """

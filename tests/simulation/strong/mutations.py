@@ -15,6 +15,8 @@ from storagenode.replicas.leading.unlogged import UnloggedAnswers
 from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.reads.reading import Reads
 from tests.simulation.patching import nothing, rewritten, yes
+from tests.simulation.planted import Harm
+from tests.simulation.strong import scenes
 
 
 async def _at_once(*_):
@@ -61,6 +63,12 @@ MUTATIONS = {
     ],
     "the nearest replica answers strong reads": [
         rewritten(
+            ClusterClient,
+            "call",
+            "if leader:",
+            "if leader and not (type(request) is Get and request.group):",
+        ),
+        rewritten(
             ClusterClient, "_pick", "if call.leader else", "if type(call.request) is Write else"
         ),
         rewritten(
@@ -75,4 +83,36 @@ MUTATIONS = {
         (FailureDomain, "of", lambda _, node: host_of(node)),
         (replica_jobs, "voting_regions", lambda _: ()),
     ],
+}
+
+
+def _in_scene(script, violation):
+    return Harm(violation, preset=scenes.Scene, script=script)
+
+
+HARMS = {
+    "a fence lets writes pass": _in_scene(scenes.write_at_a_stale_router, "lost"),
+    "a fence lets strong reads pass": _in_scene(scenes.read_at_a_stale_router, "old-read"),
+    "no drain behind the fence": _in_scene(scenes.there_and_back, "lost"),
+    "the drain does not wait for the fence": _in_scene(scenes.there_and_back, "lost"),
+    "old items stay when a table comes back": _in_scene(scenes.there_and_back, "deleted-item-back"),
+    "a transaction is decided behind the fence": _in_scene(
+        scenes.transaction_at_a_stale_router, "lost"
+    ),
+    "tokens are left behind": _in_scene(scenes.token_repeated_after_the_conversion, "done-twice"),
+    "a write is repeated in the other cluster": _in_scene(
+        scenes.answer_lost_before_the_fence, "done-twice"
+    ),
+    "the nearest replica answers strong reads": _in_scene(
+        scenes.read_beside_a_lagging_follower, "old-read"
+    ),
+    "a leader answers strong reads without a lease": _in_scene(
+        scenes.read_at_a_deposed_leader, "old-read"
+    ),
+    "a region that is cut off waits for the deadline": _in_scene(
+        scenes.region_cut_off, "cut-off: after [2-9]\\.\\d+ s|has not answered"
+    ),
+    "repair puts two votes into one region": _in_scene(
+        scenes.region_killed_beside_a_spare_node, "votes"
+    ),
 }

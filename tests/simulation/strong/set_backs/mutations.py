@@ -6,6 +6,8 @@ from admin.control.strong_tables import streams as reconciler
 from catalog.strong_tables import adoption, recordings, streams, versions
 from router.routing import locations
 from tests.simulation.patching import no, nothing, rewritten
+from tests.simulation.planted import Harm
+from tests.simulation.strong.set_backs import scenes
 
 
 def _own_wins(own, _known, **_):
@@ -40,4 +42,22 @@ MUTATIONS = {
     "a copy of the stretch cluster serves at once": [
         (each, "is_new_copy", no) for each in (copies, locations, reconciler)
     ],
+}
+
+
+def _older(setting):
+    return Harm(f"wish-lost: has the {setting}", script=scenes.region_with_older_settings)
+
+
+HARMS = {
+    "a region without its replica row ends its stream": Harm(
+        "wish-lost: has the stream", script=scenes.region_from_before_the_conversion
+    ),
+    "a region's older stream is recorded again": _older("stream"),
+    "a region's older destinations count": _older("destinations"),
+    "a region's older recovery period counts": _older("recovery"),
+    "a region's older deletion protection counts": _older("protection"),
+    "a copy of the stretch cluster serves at once": Harm(
+        "wish-lost: has the stream", script=scenes.stretch_cluster_from_before_a_stream
+    ),
 }

@@ -119,8 +119,17 @@ class Run(Preset):
         self.clients = self.scene.clients
         self._copies = {name: [] for name in self.scene.clusters}
 
-    def play(self):
-        """Play the run; a violation is raised."""
+    def play(self, script=None):
+        """Play the run, or a script of `scenes.py`; a violation is raised."""
+        if script is None:
+            self._play_rounds()
+        else:
+            script(self.scene)
+            for each in REGIONS:
+                self.clients.check_settings(each)
+        self.clients.check_all()
+
+    def _play_rounds(self):
         scene, rng = self.scene, self.rng
         scene.create(has_stream=rng.random() < 0.6)
         if rng.random() < 0.4:
@@ -139,7 +148,6 @@ class Run(Preset):
             for each in REGIONS:
                 self.clients.check_settings(each)
             self.regions.run(1.0)
-        self.clients.check_all()
 
     def _copy_within(self, name, seconds):
         def copy():

@@ -8,7 +8,8 @@ import pytest
 from router.tables import own_settings
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated
-from tests.simulation.running import find_planted, passing
+from tests.simulation.planted import find_bug
+from tests.simulation.running import passing
 from tests.simulation.strong.installation import A, B, three_regions
 from tests.simulation.strong.set_backs.client import NAME, enabled
 from tests.simulation.strong.set_backs.mutations import MUTATIONS
@@ -26,7 +27,7 @@ def test_no_set_back_takes_a_change_or_a_setting(seed):
 
 @pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
-    find_planted("strong-set-backs", bug, range(40))
+    find_bug("strong-set-backs", bug)
 
 
 @contextmanager
