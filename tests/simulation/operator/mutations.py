@@ -12,7 +12,10 @@ from router.routing import locations
 from runtime.encryption import needs
 from runtime.objects.markers import Sightings
 from storagenode.encryption.cipher import DiskCipher
+from tests.simulation.operator.play import Run
+from tests.simulation.operator.strong.play import StrongRun
 from tests.simulation.patching import no, nothing, rewritten
+from tests.simulation.planted import Harm
 
 _END_WITH_WHAT_THE_STORE_HAS = """
     if row.backup_type == "SYSTEM" and table.key_refusal:
@@ -67,5 +70,51 @@ MUTATIONS = {
         strong_tables,
         "has_stretch_gone_back",
         no,
+    ),
+}
+
+
+def _after(*step_names, preset=Run):
+    """Return the options of a run with these steps. Random steps seldom meet a bug, and take longer."""
+    return {"preset": preset, "step_names": step_names}
+
+
+HARMS = {
+    "an empty mount point is taken for the store": Harm(
+        "written-to-mount-point",
+        **_after("back_up_table", "verify", "rotate_beside_an_empty_store"),
+    ),
+    "a master key is released while secrets in a cluster backup need it": Harm(
+        "not-restorable: sealed under the master key",
+        **_after("back_up_cluster", "rotate_master_key"),
+    ),
+    "a restore asks for a table's retired key": Harm(
+        "not-restorable",
+        **_after("give_all_tables_new_keys", "back_up_cluster", "give_all_tables_new_keys"),
+    ),
+    "a recovery writes items in plain text": Harm("plain-text", **_after("lose_two_disks")),
+    "the last backup of a locked table lacks writes": Harm(
+        "not-whole", **_after("delete_a_locked_table", "verify")
+    ),
+    "a table that a backup has left out is taken for deleted": Harm(
+        "table-left-out", **_after("leave_a_locked_table_out")
+    ),
+    "a trigger delivers from a locked table once it is deleted": Harm(
+        "delivered-while-locked", **_after("delete_a_locked_table_at_once")
+    ),
+    "a bulk put is accepted for a locked table": Harm(
+        "written-while-locked", **_after("bulk_put_into_a_locked_table")
+    ),
+    "a cluster backup drops functions, triggers and DAX clusters": Harm(
+        "not-brought-back", **_after("back_up_cluster", "rotate_master_key")
+    ),
+    "a trigger says nothing when its stream has ended": Harm(
+        "trigger-is-silent: has ended", **_after("switch_a_watched_stream")
+    ),
+    "a region that has gone back serves its old items": Harm(
+        "old-read", **_after("recover_region_without_quarantine", preset=StrongRun)
+    ),
+    "a stretch cluster that has gone back keeps its old table": Harm(
+        "not-regional", **_after("recover_stretch_cluster_behind_conversion", preset=StrongRun)
     ),
 }

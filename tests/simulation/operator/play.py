@@ -147,7 +147,8 @@ class Run(Preset):
             return "the admin does not answer"
         for table in operator.application.live_tables():
             triggers = [each for each in shown["triggers"] if each["table_name"] == table.name]
-            if table.name in operator.ended_streams and not any(t["problem"] for t in triggers):
+            says_so = any("has ended" in each["problem"] for each in triggers)
+            if table.name in operator.ended_streams and not says_so:
                 return f"the stream of {table.name} has ended", triggers
             for consumer, since in table.watched_from.items():
                 owed = table.acknowledged.keys() - table.sent_before(since)
@@ -192,6 +193,5 @@ class Run(Preset):
 
 def simulate(seed, **options):
     """One run, as `workload.simulate`. With `step_names` the operator takes those steps instead of random ones."""
-    return workload.simulate(
-        seed, preset=StrongRun if seed % 10 == STRONG_SEEDS else Run, **options
-    )
+    options.setdefault("preset", StrongRun if seed % 10 == STRONG_SEEDS else Run)
+    return workload.simulate(seed, **options)

@@ -120,9 +120,14 @@ class Operator:
         if status == 200 and was_locked:
             self.world.violate("written-while-locked", ("bulk put", table.name))
 
-    def switch_stream(self):
+    def switch_a_watched_stream(self):
+        """Switch the stream of a table with triggers. Scenes name this step, and no seed draws it."""
+        self.application.create_table(self._any_key(), has_recovery=False, has_triggers=True)
+        self.switch_stream(self.application.live_tables()[-1])
+
+    def switch_stream(self, table=None):
         """Switch a stream off and on. Its mapping stays with the old stream, as on AWS, and must say so."""
-        if table := self._any_table():
+        if table := table or self._any_table():
             for wish in ({"StreamEnabled": False}, STREAM):
                 status, _ = self.site.attempt(
                     "UpdateTable", TableName=table.name, StreamSpecification=wish
@@ -173,6 +178,12 @@ class Operator:
             self.site.attempt("UpdateTable", TableName=table.name, SSESpecification=self._any_key())
             self.site.wait(2.0)
 
+    def give_all_tables_new_keys(self):
+        """Scenes name this step, and no seed draws it."""
+        for table in self.application.live_tables():
+            self.site.call("UpdateTable", TableName=table.name, SSESpecification=self._new_key())
+        self.site.wait(4.0)
+
     def disable_key(self):
         """Disable a table's key in the middle of writes, which consumers may be refusing. Then use the table."""
         site, keys = self.site, self._customer_keys()
@@ -188,18 +199,43 @@ class Operator:
         table = self.rng.choice(tables)
         self._lock_and_use(table, of_tables[table.name], uses)
 
-    def delete_a_locked_table(self, *, has_recovery=True):
-        """Lock and delete a table with triggers. Scenes name this step, and no seed draws it."""
+    def _table_with_a_key(self, *, has_recovery=False, has_triggers=False):
+        """Return a new table with some items, and the ARN of its KMS key. Only the steps of scenes need one."""
         key = self._new_key()
-        self.application.create_table(key, has_recovery=has_recovery, has_triggers=True)
+        self.application.create_table(key, has_recovery=has_recovery, has_triggers=has_triggers)
         self.site.wait(2.0)
-        table = self.application.live_tables()[-1]
-        self._lock_and_use(table, key["KMSMasterKeyId"], {self.delete_table: 1})
+        return self.application.live_tables()[-1], key["KMSMasterKeyId"]
+
+    def delete_a_locked_table(self):
+        """Lock and delete a table with recovery. The store is away meanwhile, so it lacks the last writes."""
+
+        def delete(table):
+            self.store.mount()
+            self.delete_table(table)
+
+        table, key_arn = self._table_with_a_key(has_recovery=True, has_triggers=True)
+        self.store.unmount("away")
+        self._lock_and_use(table, key_arn, {delete: 1})
         self.site.wait(5.0)
 
     def delete_a_locked_table_at_once(self):
         """Lock and delete a table without recovery, whose row does not wait for a last backup."""
-        self.delete_a_locked_table(has_recovery=False)
+
+        def delete(table):
+            self.site.wait(self.application.LOCKING_S)  # no later call is excused
+            self.delete_table(table)
+
+        self._lock_and_use(*self._table_with_a_key(has_triggers=True), {delete: 1})
+        self.site.wait(5.0)
+
+    def bulk_put_into_a_locked_table(self):
+        self._lock_and_use(*self._table_with_a_key(), {self.bulk_put: 1})
+
+    def leave_a_locked_table_out(self):
+        """Back the cluster up before and after a table is locked, of which the store has nothing else."""
+        table, key_arn = self._table_with_a_key()
+        self.back_up_cluster()
+        self._lock_and_use(table, key_arn, {lambda _: self.back_up_cluster(): 1})
 
     def _lock_and_use(self, table, key_arn, uses):
         site, consumers = self.site, self.application.consumers.values()

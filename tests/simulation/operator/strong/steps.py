@@ -1,10 +1,13 @@
 """What the operator of a strong table does, and what its application was told."""
 
+import asyncio
 import json
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
+from unittest import mock
 
+from admin.control.recovery.strong_tables import ConversionRepair
 from catalog.cluster_backups.omissions import NOT_READY
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
@@ -27,6 +30,8 @@ POLICY = json.dumps({"Version": "2012-10-17", "Statement": [_DENIAL]})
 CALLS_PER_S = 3.0
 IN_FLIGHT_S = 2.0
 """A node that fails may lack what was acknowledged so long before. Clocks differ by less, too."""
+SLOW_REPAIR_S = 6.0
+"""Within this time each region gets several reads."""
 
 
 @dataclass
@@ -402,8 +407,18 @@ class Operator:
         self.await_table()
 
     def recover_region_without_quarantine(self):
-        """The operator waives the quarantine, so routers alone must notice. Only scenes take this step."""
-        self.recover_region_behind_conversion(without_regions=("stretch",))
+        """The operator waives the quarantine, and the admin is slow, so routers alone must notice.
+
+        Only scenes take this step.
+        """
+        follow_again = ConversionRepair._follow_again
+
+        async def slowly(*arguments):
+            await asyncio.sleep(SLOW_REPAIR_S)
+            await follow_again(*arguments)
+
+        with mock.patch.object(ConversionRepair, "_follow_again", slowly):
+            self.recover_region_behind_conversion(without_regions=("stretch",))
 
     def recover_region_behind_the_way_back(self):
         """The region's catalog has a replica row, and the stretch cluster nothing. Only scenes take this step."""
