@@ -12,7 +12,8 @@ import math
 import os
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from uuid import UUID
 
 from admin.control.access import rotation
@@ -33,19 +34,24 @@ from storagenode.encryption.key_file import decode_key_file
 from storagenode.engines.engine import DATA
 from storagenode.engines.hidden import batches, drafts
 from storagenode.engines.hidden import conversion as hidden_conversion
+from storagenode.snapshots import snapshot_sending
 from tests.simulation.blobs.files import SMALL as SMALL_BLOBS
 from tests.simulation.clusters import workload
+from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import Run
 from tests.simulation.history.tables import KMS_KEY
 from tests.simulation.history.writes import latest
-from tests.simulation.parts import spawn
+from tests.simulation.parts import finish, spawn
 from tests.simulation.patching import nothing
+from tests.simulation.strong.installation import RELAXED
 from tests.support.hidden_keys import PAGES, RECORDS
 
 PLAIN = b'"pk":{"S":'
 KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
+QUIET_S = 20.0
+"""Without clients and faults, each step of the operator is done within this time."""
 SMALL = (
     (conversion, "STEP_RECORDS", 12),
     (reconciler, "INTERVAL_S", 2.0),
@@ -55,6 +61,7 @@ SMALL = (
     # To the clients and their checks, a request that is refused for its key is one that was not executed.
     (encryption, "ValidationError", ServiceUnavailableError),
 )
+BLOBS = (*SMALL_BLOBS, (Machine, "has_blobs", True))
 HIDING = (
     (Machine, "hides_keys", True),
     (hidden_conversion, "STEP_RECORDS", 12),
@@ -112,7 +119,7 @@ class EncryptedRun(Run):
 
     @classmethod
     def bounds_of(cls, seed):
-        blobs = (*SMALL_BLOBS, (Machine, "has_blobs", True)) if seed // 2 % 2 else ()
+        blobs = BLOBS if seed // 2 % 2 else ()
         return *SMALL, *blobs, *(HIDING if seed % 8 >= 6 else ()), *readable_records()
 
     def __init__(self, world, directory, error_log):
@@ -314,4 +321,83 @@ class EncryptedRun(Run):
         return ""
 
 
-simulate = partial(workload.simulate, preset=EncryptedRun)
+class QuietRun(EncryptedRun):
+    """A plain cluster on blob files, without faults. Its clients end before the operator takes the given steps.
+
+    Later writes would replace the records and the log segments that a conversion has missed.
+    """
+
+    @classmethod
+    def bounds_of(cls, seed):
+        # A snapshot keeps the old blob files while it is held, which is for a minute after a replica has moved.
+        return *SMALL, *BLOBS, *RELAXED, (snapshot_sending, "HELD_S", 1.0), *readable_records()
+
+    @classmethod
+    def draws_limits(cls, seed):
+        return False
+
+    def __init__(self, world, directory, error_log):
+        super().__init__(world, directory, error_log)
+        self._is_asked_for = self._begins_with_key = self._has_globals = False
+        self._has_stream, self.transactors = True, None
+        for node in self.cluster.nodes:
+            node.encrypts = False
+            node.send_at_once()
+
+    def play(self, step_names):
+        """Take the steps of these names, each when the one before is done."""
+        world = self.world
+        world.after(0.5, self._create_table)
+        if not world.run(20.0, lambda: self._is_table_active):
+            world.violate("no-table", "after 20 s without faults")
+        world.run(world.now + 1.0)
+        self.stop()
+        self._watch_disks()
+        for name in step_names:
+            world.log("OPERATOR", name)
+            getattr(self, name)()
+            world.run(world.now + 1.0)
+            self.converge(world.now + QUIET_S)
+
+    def _watch_disks(self):
+        """Search each disk in the turn in which its key file changes, as if the power failed then."""
+        check, known = self.world.after_turn, {}
+
+        def after_turn(process):
+            check(process)
+            for node in self.cluster.nodes:
+                if known.get(node) != node.machine.keys:
+                    known[node] = node.machine.keys
+                    self._search(node)
+
+        self.world.after_turn = after_turn
+
+    def _do(self, step):
+        admin = self.cluster.admins[0]
+        finish(admin, step(admin.product))
+
+    def switch_on(self):
+        self._do(self._switch_on)
+
+    def rotate_master_key(self):
+        self._do(self._rotate_master_key)
+
+    def rotate_with_a_crash(self):
+        """Rotate the node keys. One node ends when it has its new key, and has converted nothing."""
+        node = self.cluster.nodes[0]
+        before = node.machine.keys
+        self._at_admin(self._rotate)
+        self.world.run(self.world.now + QUIET_S, lambda: node.machine.keys != before)
+        node.end(machine=False)
+        node.restart()
+
+    def give_the_table_a_key(self):
+        call(self.cluster, "UpdateTable", TableName=TABLE, SSESpecification={"Enabled": True})
+
+
+def simulate(seed, *, scene=None, **options):
+    """Play a seed, as `workload.simulate`, or else one of `scenes.py`."""
+    if scene is None:
+        return workload.simulate(seed, **{"preset": EncryptedRun} | options)
+    with TemporaryDirectory() as directory:
+        return scene(Path(directory))
