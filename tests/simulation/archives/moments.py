@@ -23,6 +23,7 @@ from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.parts import attempt, wait
 from tests.simulation.patching import nothing, rewritten
+from tests.simulation.planted import Harm
 
 MINUTE_S = 5.0
 """Stands for the minute after a call within which its moment lies in any case."""
@@ -64,12 +65,16 @@ class MomentsRun(play.Run):
     def patches(self) -> Any:
         return self.expiring_snapshots()
 
-    def play(self) -> None:
+    def play(self, has_recovery: bool | None = None, has_admins: bool | None = None) -> None:
+        """Play the run. The seed draws what is not given."""
         world, rng = self.world, self.world.rng
         self._create_table()
         self.writers.begin()
         self._pass(1.5)
-        has_recovery, has_admins = rng.random() < 0.5, rng.random() < 0.7
+        if has_recovery is None:
+            has_recovery = rng.random() < 0.5
+        if has_admins is None:
+            has_admins = rng.random() < 0.7
         self.store.holds_copies = not has_recovery or rng.random() < 0.6
         if has_recovery:
             self._call(
@@ -228,5 +233,19 @@ MUTATIONS: dict[str, Any] = {
     ],
     "only an item's last change is undone": rewritten(
         Overlay, "add_undone", "is_undone=True", "is_undone=False"
+    ),
+}
+HARMS = {
+    "a backup slides to a base copy that began again": Harm(
+        "moment-too-new: CreateBackup", has_recovery=False, has_admins=True
+    ),
+    "the latest time slides to a base copy that began again": Harm(
+        "moment-too-new: ToPointInTime", has_recovery=True, has_admins=True
+    ),
+    "the moment is chosen when the job runs": Harm(
+        "moment-too-new", has_recovery=True, has_admins=False
+    ),
+    "only an item's last change is undone": Harm(
+        "moment-too-new", "transaction-cut", has_recovery=False, has_admins=True
     ),
 }

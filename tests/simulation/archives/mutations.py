@@ -22,6 +22,9 @@ from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.transactions.transaction_state import Transactions
 from storagenode.workers.archive.archiver import Archiver, _Archive
+from tests.simulation.archives import scenes
+from tests.simulation.archives.play import Run
+from tests.simulation.planted import Harm
 
 _WRITE_SEGMENT = _Archive._write_segment
 _CHOOSE_BASES = WindowReader.choose_bases
@@ -141,4 +144,43 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "base copies swept that old times need": (Sweeper, "_first_needed", _keep_the_newest_base),
     "objects of backups swept": (Pins, "add", lambda self, plan: None),
     "missing segments passed over": (Chain, "_lose", _no_loss),
+}
+
+_WRONG = "wrong-moment", "transaction-cut"
+"""A time restores other items than the table had. That shows first in the accounts' sum, if it changes that."""
+
+
+def _in_scene(script: Any, *violations: str) -> Harm:
+    return Harm(*violations, preset=scenes.Scene, script=script)
+
+
+HARMS = {
+    "a gap in the archive": _in_scene(scenes.store_away_for_a_while, "gap"),
+    "the feed trimmed before it is archived": Harm(
+        "error-logged: out of service.*change feed: expected record"
+    ),
+    "a base copy too new": Harm(*_WRONG),
+    "partitions cut at different instants": Harm(*_WRONG),
+    "a lost split": Harm("lost", *_WRONG),
+    "parts of a transaction at their own times": _in_scene(scenes.every_change, *_WRONG),
+    "decisions earlier than their intents": _in_scene(
+        scenes.partitions_with_fast_clocks, "time-goes-back", *_WRONG
+    ),
+    "commits taken without their time": _in_scene(scenes.commits_without_times, *_WRONG),
+    "time closed over an intent": _in_scene(scenes.late_commits, *_WRONG),
+    "a silent partition left out": _in_scene(scenes.late_commits, "lost", *_WRONG),
+    "progress on the nodes' word": _in_scene(scenes.writes_that_nobody_sees, "lost"),
+    "progress that waits for a delete": Harm(
+        "error-logged: pass failed.*may not delete", aim=(Run, "refusing_share", 1.0)
+    ),
+    "progress written for an idle table": Harm("idle-table-written"),
+    "a page that came twice": Harm("client-write-undone"),
+    "items that are put again taken for new": Harm("not-restored"),
+    "the last item read again": Harm("read-twice"),
+    "entries of local indexes copied as items": Harm(
+        "error-logged: 'Write'.*MalformedItem", *_WRONG, aim=(Run, "indexed_share", 1.0)
+    ),
+    "base copies swept that old times need": Harm("lost"),
+    "objects of backups swept": Harm("lost: backups/"),
+    "missing segments passed over": _in_scene(scenes.each_segment_missing, *_WRONG),
 }

@@ -27,7 +27,8 @@ from runtime.archive.ranges import KeyRanges
 from tests.simulation.archives import play
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.parts import spawn
+from tests.simulation.parts import spawn, wait
+from tests.simulation.planted import Harm
 
 SMALL = (
     (catalog.backups.times, "MS_PER_DAY", 10_000),  # most of a run stays in the period
@@ -210,6 +211,21 @@ class PastRun(play.Run):
                 until_us, found = 0, []
 
 
+class CalmPastRun(PastRun, play.CalmRun):
+    """A short run without faults, in which most items change several times after their base copy."""
+
+    bounds = (*PastRun.bounds, *play.LASTING)
+
+    def play(self) -> None:
+        self._create_table()
+        self._switch_on()
+        self.writers.begin()
+        self.world.run(self.world.now + 4.0)
+        self.stop()
+        wait(self.world, self._unrest, "not-converged")
+        self._check()
+
+
 simulate = partial(play.simulate, preset=PastRun)
 
 _NEWEST_US, _ADD_EARLIER = Moments._newest_us, Overlay.add_earlier
@@ -234,4 +250,18 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "accumulate",
         lambda times, _, initial: accumulate(times, min, initial=initial),
     ),
+}
+HARMS = {
+    "the present without the latest writes": Harm(
+        "moment-too-old",
+        "moment-overwritten",
+        "past-refused: lacks the latest writes",
+        preset=CalmPastRun,
+    ),
+    "old images from the base copy alone": Harm("wrong-past-changes", preset=CalmPastRun),
+    "earlier changes in the wrong order": Harm("wrong-past-changes", preset=CalmPastRun),
+    "other partition keys let through": Harm(
+        "wrong-past-changes", "wrong-history", preset=CalmPastRun
+    ),
+    "a page of versions cut too early": Harm("wrong-history", preset=CalmPastRun),
 }

@@ -65,6 +65,12 @@ SMALL = (
     (admin.control.backups.sweeper, "DELETE_KEYS", 3),
     (catalog.backups.times, "MS_PER_DAY", DAY_S * 1000),
 )
+LASTING = (
+    (catalog.backups.times, "MS_PER_DAY", 1_000_000),
+    (storagenode.workers.archive.base_copies, "CHANGED_BYTES_MIN", 1 << 20),
+    (storagenode.workers.archive.base_copies, "AGE_US_MAX", 1 << 40),
+)
+"""With these, only the first base copies are made, and no change leaves the period."""
 
 
 class ArchiveFate(Fate):
@@ -92,10 +98,18 @@ def _with_short_snapshots(world: World) -> Callable[..., Any]:
 
 
 class Run(Preset):
-    """One seed."""
+    """One seed.
+
+    Attributes:
+        refusing_share: The share of the runs whose store refuses deletes.
+        indexed_share: The share of those whose table has local indexes.
+        partitions: The numbers of partitions from which the table draws its own.
+    """
 
     bounds = SMALL
     has_lossy_store = True
+    refusing_share, indexed_share = 0.2, 0.3
+    partitions = (1, 2, 3)
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
@@ -105,7 +119,7 @@ class Run(Preset):
         if has_short_backlog:
             for node in cluster.nodes:
                 node.archive_backlog_max = 12
-        self.store.refuses_deletes = world.rng.random() < 0.2
+        self.store.refuses_deletes = world.rng.random() < self.refusing_share
         if self.has_lossy_store and world.rng.random() < 0.4:
             first = world.rng.randrange(1, 30)
             self.store.unseen = range(first, first + world.rng.choice((1, 1, 4)))
@@ -159,7 +173,9 @@ class Run(Preset):
 
     def _create_table(self) -> None:
         world, rng = self.world, self.world.rng
-        members = definition(TABLE, rng.choice((1, 2, 3)), has_indexes=rng.random() < 0.3)
+        members = definition(
+            TABLE, rng.choice(self.partitions), has_indexes=rng.random() < self.indexed_share
+        )
         router = self.cluster.routers[0]
         while world.now < 20.0:
             world.run(world.now + 0.5)
@@ -252,6 +268,17 @@ class Run(Preset):
         if rng.random() < 0.5:
             self._pass_days()
         self.operators.check()
+
+
+class CalmRun(Run):
+    """The base of short runs without faults."""
+
+    bounds = (*SMALL, *LASTING)
+    has_lossy_store = False
+
+    @classmethod
+    def draws_limits(cls, seed: int) -> bool:
+        return False
 
 
 def _sometimes_without_time(run: Run) -> Callable[..., None]:

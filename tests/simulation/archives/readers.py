@@ -179,7 +179,12 @@ class Readers:
             at = rng.randrange(len(whole))
             content[key] = whole[:at] + bytes([whole[at] ^ 1 << rng.randrange(8)]) + whole[at + 1 :]
         self._world.log("DAMAGE", key, zlib.crc32(content.get(key, b"")))
-        reading = self.read(replace(moment, accepts_loss=rng.random() < 0.5))
+        self.read_beside_damage(replace(moment, accepts_loss=rng.random() < 0.5))
+        content[key] = whole
+
+    def read_beside_damage(self, moment: Moment) -> None:
+        """A moment is read right, or said to be lost."""
+        reading = self.read(moment)
         self.finish([reading])
         self._readings.clear()
         self._world.stats["damage told" if reading.lost else "damage without effect"] += 1
@@ -187,4 +192,3 @@ class Readers:
             took_effect("a reader met a damaged or missing object")
         else:
             self.compare(moment, reading.items)
-        content[key] = whole

@@ -1,25 +1,12 @@
-"""A few seeds of a table that is archived and restored under faults; `make simulate` runs more."""
+"""What the simulators `archives`, `past` and `moments` must compare, and the bugs that they must find."""
 
 import pytest
 
-from tests.simulation.running import find_planted, passing
+from tests.simulation.archives import moments, mutations, past
+from tests.simulation.planted import find_bug
+from tests.simulation.running import passing
 
-
-@pytest.mark.parametrize("seed", range(2))
-def test_every_moment_is_what_the_table_held(seed):
-    passing("archives", seed)
-
-
-@pytest.mark.parametrize(
-    "bug",
-    [
-        "parts of a transaction at their own times",
-        "a page that came twice",
-        "items that are put again taken for new",
-    ],
-)
-def test_a_planted_bug_is_found(bug):
-    find_planted("archives", bug, range(20))
+pytestmark = pytest.mark.timeout(900)
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -34,14 +21,16 @@ def test_a_long_job_has_the_table_as_it_was_at_its_call():
     assert any(stats["CreateBackup compared"] for stats in runs), "every seed's backup failed"
 
 
-@pytest.mark.parametrize(
-    "bug",
-    [
-        "a backup slides to a base copy that began again",
-        "the latest time slides to a base copy that began again",
-        "the moment is chosen when the job runs",
-        "only an item's last change is undone",
-    ],
-)
+@pytest.mark.parametrize("bug", mutations.MUTATIONS)
+def test_a_planted_bug_is_found(bug):
+    find_bug("archives", bug)
+
+
+@pytest.mark.parametrize("bug", past.MUTATIONS)
+def test_a_planted_bug_is_found_in_the_past(bug):
+    find_bug("past", bug)
+
+
+@pytest.mark.parametrize("bug", moments.MUTATIONS)
 def test_a_planted_bug_is_found_in_moments(bug):
-    find_planted("moments", bug, range(30))
+    find_bug("moments", bug)
