@@ -125,9 +125,5 @@ SIMULATORS = {
         "scenes.clocks.dates:simulate",
     ),
     "operator": _in("operator", "all features at once, under an operator"),
-    "mixed": Simulator(
-        "transactions and global tables under events that the seed draws",
-        "mixed.play:simulate",
-        "mixed.global_tables.mutations:MUTATIONS",
-    ),
+    "mixed": _in("mixed", "transactions and global tables under events that the seed draws"),
 }

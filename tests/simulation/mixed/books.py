@@ -48,7 +48,10 @@ class Books(Part):
         visited: Routers of other regions that clients use too.
         locked_until: Until when each table's key may be refused.
         is_paused: Whether clients send nothing for now.
+        partitions: The numbers of partitions from which each table draws its own.
     """
+
+    partitions = (1, 1, 2)
 
     def __init__(self, cluster: Cluster, losses: Losses) -> None:
         self._cluster, self._world, self._losses = cluster, cluster.world, losses
@@ -70,7 +73,7 @@ class Books(Part):
     def create(self, name: str) -> None:
         """Create one of the tables, and wait until it is active."""
         rng = self._world.rng
-        tags = [{"Key": "quorate:partitions", "Value": rng.choice("112")}]
+        tags = [{"Key": "quorate:partitions", "Value": str(rng.choice(self.partitions))}]
         members = create_request(name, "S", Tags=tags, **self.settings[name])
         if rng.random() < 0.25:
             members["StreamSpecification"] = {

@@ -1,6 +1,6 @@
 """What goes wrong in a mixed run, besides the faults of `clusters` and of `strong`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -103,6 +103,17 @@ class OpenTransactions(Part):
             world.now + 1.0,
             lambda: any(each.transactions.decided for _, each in self._leaders(table)),
         )
+        self._is_aiming = False
+
+    def await_new_decision(self, table: str, nodes: Sequence[Any], within_s: float) -> None:
+        """Return in the turn in which one of these nodes decides a transaction in the table, before any COMMIT."""
+
+        def decisions() -> set[bytes]:
+            leaders = (each for node, each in self._leaders(table) if node in nodes)
+            return {transaction for each in leaders for transaction in each.transactions.decided}
+
+        known, self._is_aiming = decisions(), True
+        self._world.run(self._world.now + within_s, lambda: bool(decisions() - known))
         self._is_aiming = False
 
     def abandon(self, table: str) -> None:

@@ -7,6 +7,7 @@ in five play `global_tables/` instead.
 from functools import partial
 from itertools import chain
 
+from catalog.rows import CATALOG_GROUP
 from tests.simulation.archives.store import SimStore
 from tests.simulation.clusters import checks, processes, workload
 from tests.simulation.clusters.checks import Checker
@@ -49,8 +50,10 @@ class Run(Preset):
         cluster: The cluster in which the tables are created.
         regions: The installation that it is a part of; None if it is alone.
         has_had_trouble: Whether a fault or an earlier event may still have an effect.
+        sizes: The numbers of nodes from which a cluster that is alone draws its own.
     """
 
+    sizes = (3, 3, 6)
     has_had_trouble = False
 
     @classmethod
@@ -82,7 +85,7 @@ class Run(Preset):
     def _draw_cluster(self, directory, error_log):
         """Build one cluster, and return the kinds of events and the further parts."""
         world, rng = self.world, self.world.rng
-        site = Site(A, "", {}, rng.choice((3, 3, 6)), 2, rng.choice((1, 2)))
+        site = Site(A, "", {}, rng.choice(self.sizes), 2, rng.choice((1, 2)))
         self.regions, self.cluster = None, (cluster := Cluster(world, directory, site))
         self.checker = Checker(world, cluster.nodes, error_log, Feeds(world, cluster.nodes))
         self._weathers = [partial(kind, cluster) for kind in (AllFaults, AllFaults, BadDisks)]
@@ -170,7 +173,33 @@ class Run(Preset):
         return super().difference() or self.checker.differences(self.cluster.homes())
 
 
+class DeletionRun(Run):
+    """The only event deletes a journal, of which a partition has just lost all its nodes while it held a decision.
+
+    Those are the three of six nodes that have no copy of the catalog. The transaction's router dies too.
+    """
+
+    sizes = (6,)
+
+    def __init__(self, world, directory, error_log):
+        super().__init__(world, directory, error_log)
+        self._events, self.books.partitions = [Deletion(self)], (2,)
+
+    def _draw_regions(self, directory, error_log):
+        return self._draw_cluster(directory, error_log)
+
+    def make_trouble(self, table):
+        far = [node for node in self.cluster.nodes if CATALOG_GROUP not in node.replicas]
+        self.books.rush(60, 6.0)
+        self.open_transactions.await_new_decision(table, far, 6.0)
+        for victims, down_s in ((self.cluster.routers, 0.1), (far, 4.0)):
+            for process in victims:
+                process.end(machine=False)
+                self.world.after(down_s, process.restart)
+
+
 def simulate(seed, **options):
     """Play a seed, and return its world. A search that names an event gets the kind of run that has it."""
     is_global = "event" in options or ("only" not in options and seed % 5 in (0, 3))
-    return workload.simulate(seed, preset=GlobalTableRun if is_global else Run, **options)
+    options.setdefault("preset", GlobalTableRun if is_global else Run)
+    return workload.simulate(seed, **options)

@@ -3,7 +3,6 @@
 An event returns when its request has an answer, so the next one meets the work that it has begun.
 """
 
-import random
 from itertools import permutations
 from typing import NamedTuple
 
@@ -86,8 +85,6 @@ class Events:
         self._copies = {region: [] for region in self._regions}
         self._splits = {each: Splits(each, None, run.clients[each]) for each in self._regions}
         self._rewinds = Rewinds(run)
-        # With a generator of its own, a recorded seed keeps its course when the product's timing changes.
-        self._courses = random.Random(f"courses {self._world.seed}")
         self.copied = []
         weights = {
             self.create: 3,
@@ -117,7 +114,10 @@ class Events:
             special |= {self.set_clocks: 4, self.restore_with_wrong_clocks: 4}
         if has_rewinds(seed):
             special[self.rewind] = 10
-        self._possible = weights | special
+        self._possible = {*weights, *special}
+        # No seed draws these. They aim at planted bugs.
+        self._possible |= {self.set_clocks_ahead} if has_wrong_clocks(seed) else set()
+        self._possible |= {self.rewind_late_arrivals} if has_rewinds(seed) else set()
         # A restore or a removal excuses much that is otherwise a violation, so many runs have none.
         self._weights = {it: n for it, n in weights.items() if self._rng.random() < 0.6} or weights
         self._weights |= special
@@ -217,6 +217,15 @@ class Events:
         """Write by wrong clocks and after their correction, and ask whether the other regions have all that."""
         self._set_clocks(region)
         self._write_by_wrong_clocks(region, other)
+
+    def set_clocks_ahead(self, region, other):
+        """Leave writes that the other regions refuse for hours, and ask often whether those have them."""
+        self._installation.mend()
+        self._installation.set_clocks(region, HOURS_S, WRONG_S)
+        self._write_by_wrong_clocks(region, other)
+        for each in (region, other) * 3:
+            self._sleep(1.0)
+            self._run.claims.read_verdicts(each)
 
     def _write_by_wrong_clocks(self, region, other):
         while self._world.now < self._installation.wrong_until:
@@ -396,6 +405,20 @@ class Events:
             moment = rng.choice(rewinds.moments[rng.choice((-1, -1, 0)) :])
             rewinds.rewind(rng.choice((region, region, other)), moment)
 
+    def rewind_late_arrivals(self, region, other):
+        """Rewind a region to a time at which it had yet to hear of another's writes."""
+        self._sleep(2.0)  # until a new table's archive has begun
+        self._isolate(region)
+        for _ in range(3):
+            self._run.clients[other].keep_one()
+        self._sleep(self._installation.skew_s + CLOCKS_S + 1.0)
+        self._rewinds.note_moment()
+        self._sleep(1.0)
+        self._installation.mend()
+        self._sleep(3.0)
+        for moment in self._rewinds.moments[-1:]:
+            self._rewinds.rewind(region, moment)
+
     # --- restores ---
 
     def copy_disks(self):
@@ -444,7 +467,7 @@ class Events:
 
     def restore_after_changes(self, region, _):
         """Copy all regions, delete items, change the members or let time pass, and restore some of the regions."""
-        run, course = self._run, draw_course(self._courses)
+        run, course = self._run, draw_course(self._rng)
         self._installation.mend()
         others = [each for each in run.members() if each is not region]
         for other in self._rng.sample(others, len(others))[: course.leavers]:

@@ -22,30 +22,32 @@ from tests.simulation.regions.play import REGIONS
 HOURS_S = 2 * 3600.0
 WRONG_S = 5.0
 """A region's clocks are wrong for so long at most."""
+SHARES = {"wrong clocks": 0.4, "recoveries": 0.4, "rewinds": 0.3, "retention": 0.5}
+"""The share of the seeds that draw each of these."""
 
 
-def _draws(what, share, seed):
-    return random.Random(f"{what} {seed}").random() < share
+def _draws(what, seed):
+    return random.Random(f"{what} {seed}").random() < SHARES[what]
 
 
 def has_wrong_clocks(seed):
     """Return whether a run sets clocks wrong. It needs the pause of deletions, which slows every jump."""
-    return _draws("wrong clocks", 0.4, seed)
+    return _draws("wrong clocks", seed)
 
 
 def has_recoveries(seed):
     """Return whether a region has four nodes, so that the catalog can outlast all disks of a partition."""
-    return _draws("recoveries", 0.4, seed) and not has_drains(seed)
+    return _draws("recoveries", seed) and not has_drains(seed)
 
 
 def has_rewinds(seed):
     """Return whether the tables have point-in-time recovery."""
-    return _draws("rewinds", 0.3, seed)
+    return _draws("rewinds", seed)
 
 
 def retention_s(seed):
     """Return for how long deletions are kept. With the longer time, a stamp can be hours old and not too old."""
-    return 3 * HOURS_S if has_wrong_clocks(seed) and _draws("retention", 0.5, seed) else 600.0
+    return 3 * HOURS_S if has_wrong_clocks(seed) and _draws("retention", seed) else 600.0
 
 
 class Links(RegionNetwork):

@@ -1,7 +1,5 @@
 """The safety rules of members, repairs and deletions, each switched off by a planted bug."""
 
-from typing import NamedTuple
-
 from admin.control.regions import horizon, verdicts
 from admin.control.tables import region_jobs
 from catalog.global_tables import next_steps
@@ -14,19 +12,12 @@ from runtime.cluster import table_rules
 from storagenode.feed import feed_state
 from storagenode.replicas.leading import versions
 from storagenode.workers.regions import source
-from tests.simulation.clusters.mutations.all_rules import MUTATIONS as OF_CLUSTERS
-from tests.simulation.patching import Patch, yes
+from tests.simulation.mixed.global_tables import events, installation
+from tests.simulation.patching import yes
+from tests.simulation.planted import Harm
 
 _newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges.without_replica
 _replication_rule, _suspect_upto_us = table_rules._replication_rule, versions.suspect_upto_us
-
-
-class Bug(NamedTuple):
-    """A planted bug, the event that shows it, and a pattern for the violation that it causes."""
-
-    event: str
-    violation: str
-    patch: Patch
 
 
 def _open_at_once(table, order, reports):
@@ -64,63 +55,88 @@ def _by_arrival(dating, changes):
     return [each[:3] for each in changes if since_us < each.time_us <= until_us], []
 
 
-BUGS = {
-    "a replica opens before it is filled": Bug(
-        "create", "opened-unfilled", (region_jobs, "next_step", _open_at_once)
+MUTATIONS = {
+    "a replica opens before it is filled": (region_jobs, "next_step", _open_at_once),
+    "a replica goes without a proof": (next_steps, "_has", yes),
+    "a dropped replica asks for no heir": (next_steps, "_dropped", _delete_unconfirmed),
+    "a drop ignores deletion protection": (next_steps, "_dropped", lambda *_: Action.DELETE_TABLE),
+    "an ended replica leaves no record": (exchanges, "without_replica", _create_for_anyone),
+    "a repair brings no deletions": (source, "_newer", _only_items),
+    "no copy is too old": (Repairs, "fresh_us", lambda *_: 1 << 62),
+    "the horizon waits for no repair": (horizon, "complete_everywhere_us", _complete_now),
+    "up to date is said without a proof": (
+        verdicts._Evidence,
+        "by_proof",
+        lambda *_: (verdicts.UP_TO_DATE, ""),
     ),
-    "a replica goes without a proof": Bug(
-        "delete_table", "not-handed-over", (next_steps, "_has", yes)
+    "a table without peers keeps no deletions": (
+        table_rules,
+        "_replication_rule",
+        _rule_only_with_peers,
     ),
-    "a dropped replica asks for no heir": Bug(
-        "drop_each_other", "last-replica-dropped", (next_steps, "_dropped", _delete_unconfirmed)
+    "a repair brings items of any age": (versions, "suspect_upto_us", _suspect_only_pushes),
+    "a range that begins empty serves at once": (
+        feed_state,
+        "first_repairs",
+        lambda _, now_us: Repairs(floor_us=now_us),
     ),
-    "a drop ignores deletion protection": Bug(
-        "drop_protected",
-        "vanished-unasked",
-        (next_steps, "_dropped", lambda *_: Action.DELETE_TABLE),
-    ),
-    "an ended replica leaves no record": Bug(
-        "abandon_changes", "appeared-unasked", (exchanges, "without_replica", _create_for_anyone)
-    ),
-    "a repair brings no deletions": Bug("restore", "false-proof", (source, "_newer", _only_items)),
-    "no copy is too old": Bug(
-        "restore_too_old",
-        "deleted-item-returned|false-proof",
-        (Repairs, "fresh_us", lambda *_: 1 << 62),
-    ),
-    "the horizon waits for no repair": Bug(
-        "pass_time",
-        "stale-without-cause",
-        (horizon, "complete_everywhere_us", _complete_now),
-    ),
-    "up to date is said without a proof": Bug(
-        "pass_time",
-        "not-up-to-date",
-        (verdicts._Evidence, "by_proof", lambda *_: (verdicts.UP_TO_DATE, "")),
-    ),
-    "a table without peers keeps no deletions": Bug(
-        "restore_after_changes",
-        "deletion-undone",
-        (table_rules, "_replication_rule", _rule_only_with_peers),
-    ),
-    "a repair brings items of any age": Bug(
-        "restore_after_changes",
-        "deletion-undone",
-        (versions, "suspect_upto_us", _suspect_only_pushes),
-    ),
-    "a range that begins empty serves at once": Bug(
-        "recover",
-        "false-absence",
-        (feed_state, "first_repairs", lambda _, now_us: Repairs(floor_us=now_us)),
-    ),
-    "a rewind dates writes by their arrival": Bug(
-        "rewind", "rewound-too-far", (Dating, "in_period", _by_arrival)
-    ),
-    "a backlog is as old as its stamps": Bug(
-        "set_clocks",
-        "not-up-to-date",
-        (Sending, "since_us", lambda _, oldest_us, now_us: min(oldest_us, now_us)),
+    "a rewind dates writes by their arrival": (Dating, "in_period", _by_arrival),
+    "a backlog is as old as its stamps": (
+        Sending,
+        "since_us",
+        lambda _, oldest_us, now_us: min(oldest_us, now_us),
     ),
 }
-MUTATIONS = OF_CLUSTERS | {name: bug.patch for name, bug in BUGS.items()}
-"""All planted bugs of the simulator `mixed`."""
+
+
+def _always(drawn):
+    """Return the aim with which every seed draws something that an event needs."""
+    return installation, "SHARES", installation.SHARES | {drawn: 1.0}
+
+
+def _course(*, leavers, they_fail=False, forgets=False, restores=3, apart_s=6.0):
+    """Return the aim with which every seed takes this course between a copy and its restore."""
+    return (
+        events,
+        "draw_course",
+        lambda _: events.Course(leavers, they_fail, forgets, restores, apart_s),
+    )
+
+
+HARMS = {
+    "a replica opens before it is filled": Harm("opened-unfilled", event="create"),
+    "a replica goes without a proof": Harm("not-handed-over", event="delete_table"),
+    "a dropped replica asks for no heir": Harm("last-replica-dropped", event="drop_each_other"),
+    "a drop ignores deletion protection": Harm("vanished-unasked", event="drop_protected"),
+    "an ended replica leaves no record": Harm("appeared-unasked", event="abandon_changes"),
+    "a repair brings no deletions": Harm(
+        "false-proof",
+        "deletion-undone",
+        event="restore_after_changes",
+        aim=_course(leavers=0, restores=1, apart_s=0.0),
+    ),
+    "no copy is too old": Harm("deleted-item-returned", "false-proof", event="restore_too_old"),
+    "the horizon waits for no repair": Harm("stale-without-cause", event="pass_time"),
+    "up to date is said without a proof": Harm(
+        "not-up-to-date", "deletion-undone", event="pass_time"
+    ),
+    "a table without peers keeps no deletions": Harm(
+        "deletion-undone",
+        event="restore_after_changes",
+        aim=_course(leavers=2, they_fail=True),
+    ),
+    "a repair brings items of any age": Harm(
+        "deletion-undone",
+        event="restore_after_changes",
+        aim=_course(leavers=1, forgets=True),
+    ),
+    "a range that begins empty serves at once": Harm(
+        "false-absence", event="recover", aim=_always("recoveries")
+    ),
+    "a rewind dates writes by their arrival": Harm(
+        "rewound-too-far", event="rewind_late_arrivals", aim=_always("rewinds")
+    ),
+    "a backlog is as old as its stamps": Harm(
+        "not-up-to-date", event="set_clocks_ahead", aim=_always("wrong clocks")
+    ),
+}

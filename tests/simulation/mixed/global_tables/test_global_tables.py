@@ -1,12 +1,10 @@
 """A mixed run of a global table, and the bugs that such runs must find."""
 
-import re
-
 import pytest
 
-from tests.simulation.mixed.global_tables.mutations import BUGS
-from tests.simulation.running import passing, search
-from tests.simulation.seeds.recorded import find_seed
+from tests.simulation.mixed.global_tables.mutations import MUTATIONS
+from tests.simulation.planted import find_bug
+from tests.simulation.running import passing
 from tests.simulation.simulators import SIMULATORS
 
 pytestmark = pytest.mark.timeout(600)
@@ -33,11 +31,6 @@ def test_an_event_takes_effect_and_the_regions_agree(event, effect):
     assert any(simulate(seed, event=event).stats[effect] for seed in range(60))
 
 
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_is_found(name):
-    bug = BUGS[name]
-
-    def finds(seed):
-        return re.search(bug.violation, search("mixed", name, [seed], event=bug.event) or "")
-
-    SIMULATORS["mixed"].simulate(find_seed("mixed", name, range(60), finds), event=bug.event)
+@pytest.mark.parametrize("bug", MUTATIONS)
+def test_a_planted_bug_is_found(bug):
+    find_bug("mixed", bug)
