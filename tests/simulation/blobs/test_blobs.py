@@ -29,5 +29,5 @@ def test_a_cluster_starts_on_blob_files(name):
 
 def test_a_planted_bug_that_cuts_the_log_before_the_drain_is_found():
     hasty = rewritten(Checkpoints, "take", "await self._engine.drain()", "pass")
-    harm = Harm("replicas-differ", "counters", "not-linearizable", "not-as-written")
+    harm = Harm(r"error-logged: engine stands at \d+, checkpoint at")
     find(SIMULATORS["clusters-on-blobs"].simulate, hasty, harm)

@@ -14,6 +14,9 @@ from storagenode.replicas.replica import Replica
 from storagenode.workers.expiry.expirer import Expirer
 from tests.simulation.clusters.mutations.harms import CALM_FEEDS
 from tests.simulation.groups.recovery.mutations import ONE_SURVIVOR
+from tests.simulation.mixed.events import Backup
+from tests.simulation.mixed.play import Run as MixedRun
+from tests.simulation.parts import Preset
 from tests.simulation.patching import Patch
 from tests.simulation.planted import Harm
 
@@ -88,10 +91,21 @@ async def _acknowledge(*_, **__):
     return True
 
 
+def _play_one_backup(run, only):
+    run._events = [Backup(run)]
+    Preset.play(run)
+
+
+_ONE_BACKUP = (
+    (MixedRun, "play", _play_one_backup),
+    (MixedRun, "_draw_regions", MixedRun._draw_cluster),
+)
 _EXPIRED_UNASKED = Harm("expired-unasked", aim=CALM_FEEDS)
 BUGS = {
     "a backup takes a later moment": Bug(
-        "mixed", Harm("backup-too-new", only="Backup"), _wrapped(BackupJobs, "_plan", _plan_later)
+        "mixed",
+        Harm("backup-too-new", only="Backup", aim=_ONE_BACKUP),
+        _wrapped(BackupJobs, "_plan", _plan_later),
     ),
     "a put drops an attribute": Bug(
         "clusters", Harm("not-as-written", aim=CALM_FEEDS), _put_without("pad")

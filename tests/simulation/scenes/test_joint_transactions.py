@@ -197,16 +197,17 @@ def test_a_late_first_copy_does_nothing_behind_a_refusal(counters, monkeypatch):
 
 
 @pytest.mark.parametrize("has_rule", [True, False])
-def test_a_part_whose_key_was_split_off_goes_the_other_way(counters, has_rule):
+def test_a_part_whose_key_was_split_off_goes_the_other_way(counters, has_rule, caplog):
     request, on_answer, replies = counters.hold_joint()
     counters.split(counters.high)
     counters.send(request, on_answer)
     if not has_rule:
         with (
             mutated((JOINT_MUTATIONS["joint: done behind a split"],)),
-            pytest.raises(Violation, match="counters"),
+            pytest.raises(Violation, match="fatal"),
         ):
             counters.wait(lambda: False)
+        assert "an entry writes outside the partition" in caplog.text
         return
     counters.wait(lambda: replies)
     assert replies[0][0] == 200

@@ -34,6 +34,7 @@ CALM_FEEDS = (*FEEDS, *_CALM, (Changers, "begin", _let_items_expire))
 _LOST = "commit-mismatch", "leader-incomplete", "log-matching", "not-linearizable", "not-as-written"
 _REPEATED = "not-linearizable", "never-written", "not-as-written", "counter"
 _DIVERGED = "replicas-differ", "counters"
+_OUTSIDE = "fatal: exit"
 _UNSERVED = "not-served", "not-converged: is not served|members"
 _WRONG_INDEX = "global-index", "not-as-asked: the index", "index-scrub"
 _TORN = (
@@ -98,7 +99,7 @@ HARMS = {
     "renewed expiries not noted": Harm(*_NOT_EXPIRED, aim=CALM_FEEDS),
     # splits.py
     "two replicas with the same keys": Harm(*_DIVERGED),
-    "writes done behind the split": Harm(*_DIVERGED, "not-linearizable", "not-as-written"),
+    "writes done behind the split": Harm(_OUTSIDE),
     "reads that wait across a split": Harm("not-owned"),
     "followers that read what went": Harm("not-owned"),
     "writes not counted": Harm("counters"),
@@ -142,6 +143,6 @@ JOINT_HARMS = {
     "joint: a first copy is not ruled out": Harm(*_TORN),
     "joint: passes intents": Harm(*_TORN),
     "joint: shares in several entries": Harm(*_TORN),
-    "joint: done behind a split": Harm(*_DIVERGED, *_TORN),
+    "joint: done behind a split": Harm(_OUTSIDE),
     "joint: forgotten by its router": Harm("list as told"),
 }
