@@ -21,7 +21,6 @@
     history/     what clients asked and were told, from which checkers learn the right answers
     campaigns/   new seeds of all simulators, with proof that each fault and rare branch was reached
     scenes/      directed scenarios on simulated clusters
-    seeds/       the seeds with which tests find planted bugs, and the command that renews them
 
 `python -m tests.simulation` runs the simulators that `simulators.py` lists. Those of whole clusters are presets of
 `parts.py`. `planted.py` shows that they find planted bugs. docs/testing/simulation.md says what goes wrong in

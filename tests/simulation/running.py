@@ -1,20 +1,15 @@
 """Runs seeds of a simulator that `simulators.py` names, for the command and for tests."""
 
 import os
-import re
 import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterable
-from contextlib import ExitStack
 from typing import Any
-from unittest import mock
 
-from tests.simulation.clusters.workload import collect
+from tests.simulation.garbage import collect
 from tests.simulation.options import Violation
 from tests.simulation.planted import SEEDS
-from tests.simulation.seeds.recorded import find_seed
 from tests.simulation.simulators import SIMULATORS
 
 TRACE_LINES = 60
@@ -81,29 +76,3 @@ def run(name: str, seeds: range) -> bool:
         flush=True,
     )
     return not kinds
-
-
-def search(name: str, bug: str, seeds: Iterable[int], **options: Any) -> str | None:
-    """Plant a bug, and return the first seed and violation that show it, or None."""
-    simulator = SIMULATORS[name]
-    patches = simulator.mutations[bug]
-    with ExitStack() as stack:
-        for patch in patches if isinstance(patches, list) else [patches]:
-            stack.enter_context(mock.patch.object(*patch))
-        for seed in seeds:
-            text = None
-            try:
-                simulator.simulate(seed, **options)
-            except Violation as found:
-                if re.search(r"TypeError\(.*argument", f"{found} {found.__cause__!r}"):
-                    raise  # the product has moved on, and what was to stand in its place has not
-                text = f"seed {seed}: {found}"[:160]
-            collect()  # (also what the violation held)
-            if text is not None:
-                return text
-    return None
-
-
-def find_planted(name: str, bug: str, further: range) -> None:
-    """Assert that a simulator notices one of its planted bugs; see `find_seed`."""
-    find_seed(name, bug, further, lambda seed: search(name, bug, [seed]))

@@ -5,7 +5,6 @@ otherwise only a slow test would say so. If one fails here, make the bug fit the
 """
 
 import inspect
-from contextlib import suppress
 from importlib import import_module
 from pkgutil import resolve_name
 
@@ -73,8 +72,7 @@ def test_the_bugs_of_a_simulator_apply(name):
 @pytest.mark.parametrize("name", [name for name, each in SIMULATORS.items() if each.bugs])
 def test_each_bug_of_a_simulator_names_its_violation(name):
     simulator = SIMULATORS[name]
-    with suppress(AttributeError):  # a simulator that has no table of harms yet
-        assert simulator.harms.keys() == simulator.mutations.keys()
+    assert simulator.harms.keys() == simulator.mutations.keys()
 
 
 @pytest.mark.parametrize("name", OTHERS)

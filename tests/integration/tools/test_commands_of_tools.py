@@ -20,7 +20,6 @@ OTHER_PROGRAMS = {
     "tests.bench.baselines.fixed_reply",  # a server that benchmarks start
     "tests.simulation.planning",  # decisions only, without seeds or faults
     "tests.simulation.raft.rules",
-    "tests.simulation.seeds",
     # These play directed scenes with more seeds than their tests.
     "tests.simulation.regions.restores",
     "tests.simulation.scenes.test_history",

@@ -1,1 +1,0 @@
-"""The seeds with which tests find planted bugs. `recorded.py` reads and renews `seeds.json`."""
