@@ -2,13 +2,14 @@
 
 import pytest
 
-from tests.simulation.clusters.passing_errors import ERRORS, MUTATIONS
-from tests.simulation.planted import find_bug
+from tests.simulation.clusters.passing_errors import ERRORS, MUTATIONS, only_errors_of
+from tests.simulation.planted import find_bug, planted
 from tests.simulation.running import reach
 
 
 def test_a_cluster_gets_over_an_error_in_each_place():
-    reach("passing-errors", *(f"errors that pass: {place}" for place in ERRORS))
+    with planted(only_errors_of(*ERRORS)):
+        reach("passing-errors", *(f"errors that pass: {place}" for place in ERRORS))
 
 
 @pytest.mark.parametrize("bug", MUTATIONS)

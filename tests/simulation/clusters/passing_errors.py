@@ -153,9 +153,12 @@ MUTATIONS = {
 }
 
 
-def _only_errors_of(place: str) -> list[Patch]:
+def only_errors_of(*places: str) -> list[Patch]:
+    """Return the patches with which a short run has frequent errors in these places, and crashes."""
+
     def begin(fate: PassingErrors) -> None:
-        fate._repeat(1.0, partial(fate._fail, place))
+        for place in places:
+            fate._repeat(1.0, partial(fate._fail, place))
         fate._repeat(0.5, fate._crash)
 
     return [(PassingErrors, "begin", begin), (Run, "faults_s", 5.0), (Run, "_break_one", nothing)]
@@ -163,7 +166,7 @@ def _only_errors_of(place: str) -> list[Patch]:
 
 HARMS = {
     "a last batch that is synced, but not written again": Harm(
-        "set-aside: segment", aim=_only_errors_of("log")
+        "set-aside: segment", aim=only_errors_of("log")
     ),
-    "every error is taken for damage": Harm("set-aside: Errno", aim=_only_errors_of("check")),
+    "every error is taken for damage": Harm("set-aside: Errno", aim=only_errors_of("check")),
 }

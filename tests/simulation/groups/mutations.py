@@ -116,10 +116,12 @@ HARMS = {
     "a log on disk is given up although no majority is whole": _TWO_DISKS_ARE_TOO_FEW,
     "a member that lacks partitions passes for whole": _TWO_DISKS_ARE_TOO_FEW,
     "the group's checkpoint is ahead of its partitions'": Harm(
-        "replicas-differ", "counters", "lost"
+        "not-served", "replicas-differ", "counters", "lost"
     ),
     "a partition leads although it is behind": Harm("stale-read", "leases-overlap"),
     "writes behind a closing entry": Harm("lost", "stale-read", "replicas-differ"),
-    "shares behind a departure": Harm("lost", "stale-read", "replicas-differ"),
-    "a manifest is taken without a look at it": Harm("replicas-differ", "counters", "lost"),
+    "shares behind a departure": Harm("fatal: exit 70", "lost", "stale-read", "replicas-differ"),
+    "a manifest is taken without a look at it": Harm(
+        "not-served", "replicas-differ", "counters", "lost"
+    ),
 }

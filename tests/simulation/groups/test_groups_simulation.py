@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.simulation.groups.mutations import MUTATIONS
 from tests.simulation.groups.play import PLOTS, simulate
 from tests.simulation.planted import find_bug
 
@@ -11,5 +12,6 @@ def test_invariants_hold(plot):
     assert simulate(0, plot=plot).stats["acknowledged"]
 
 
-def test_a_planted_bug_is_found():
-    find_bug("groups", "the log is cut although no majority is whole")
+@pytest.mark.parametrize("bug", MUTATIONS)
+def test_a_planted_bug_is_found(bug):
+    find_bug("groups", bug)

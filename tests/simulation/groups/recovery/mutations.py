@@ -39,9 +39,9 @@ ONE_SURVIVOR = (play, "NODES", [3]), (play, "COMEBACKS", ["as they were"])
 HARMS = {
     "the warning names too late a time": Harm("lost", aim=ONE_SURVIVOR),
     "a disk that was given up goes on": Harm("given-up-disk-runs", aim=ONE_SURVIVOR),
-    "nothing follows the restart": Harm("index-differs", "archive-differs", aim=ONE_SURVIVOR),
-    "an index stays out of step": Harm("index-differs", "not-whole: jobs", aim=ONE_SURVIVOR),
+    "nothing follows the restart": Harm("index-differs", "archive-differs"),
+    "an index stays out of step": Harm("index-differs", "not-whole: jobs"),
     "the feed goes on as if nothing was lost": Harm(
-        "stream-misses", "index-differs", "archive-differs", aim=ONE_SURVIVOR
+        "stream-misses", "index-differs", "archive-differs"
     ),
 }
