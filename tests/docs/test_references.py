@@ -28,6 +28,7 @@ NO_PAGES = {
     "doc/log_format.md": "LevelDB's",
     "doc/table_format.md": "LevelDB's",
     "section.md": "a temporary file of a test",
+    "docs/run/page.md": "a made-up page in tests/gates/test_inputs.py",
     "docs/understand/backups/new.md": "a made-up change in tests/smoke/test_areas.py",
 }
 NOT_READ = (":!*.md", ":!tests/docs/test_references.py", ":!tests/docs/test_site.py")

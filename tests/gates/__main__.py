@@ -26,7 +26,10 @@ NAMED_MAX = 20
 
 def install(*, needs_tools: bool) -> None:
     """Bring the environment, and if need be the programs beside it, to what the tree asks for."""
-    for command in (["make", ".venv/.with-sql"], *([[".ci/install-tools"]] if needs_tools else [])):
+    for command in (
+        ["make", "-s", ".venv/.with-sql"],
+        *([[".ci/install-tools"]] if needs_tools else []),
+    ):
         if subprocess.call(command, env=variables()):
             raise NoProof(f"`{' '.join(command)}` has failed")
 
