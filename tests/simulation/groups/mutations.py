@@ -116,7 +116,7 @@ HARMS = {
     "a log on disk is given up although no majority is whole": _TWO_DISKS_ARE_TOO_FEW,
     "a member that lacks partitions passes for whole": _TWO_DISKS_ARE_TOO_FEW,
     "the group's checkpoint is ahead of its partitions'": Harm(
-        "not-served", "replicas-differ", "counters", "lost"
+        "not-served", "replicas-differ", "counters", "lost", plot="lacking"
     ),
     "a partition leads although it is behind": Harm("stale-read", "leases-overlap"),
     "writes behind a closing entry": Harm("lost", "stale-read", "replicas-differ"),

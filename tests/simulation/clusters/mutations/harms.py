@@ -34,6 +34,7 @@ CALM_FEEDS = (*FEEDS, *_CALM, (Changers, "begin", _let_items_expire))
 _LOST = "commit-mismatch", "leader-incomplete", "log-matching", "not-linearizable", "not-as-written"
 _REPEATED = "not-linearizable", "never-written", "not-as-written", "counter"
 _DIVERGED = "replicas-differ", "counters"
+_WENT_BACK = "error-logged: this disk went back in time"  # a peer has noticed that it lost what it acknowledged
 _OUTSIDE = "fatal: exit"
 _UNSERVED = "not-served", "not-converged: is not served|members"
 _WRONG_INDEX = "global-index", "not-as-asked: the index", "index-scrub"
@@ -57,7 +58,7 @@ _NOT_EXPIRED = "not-converged: has expired", "not-as-asked: have expired"
 
 HARMS = {
     "the catalog is not looked for again": Harm("no-table", *_UNSERVED),
-    "ack before fsync": Harm(*_LOST, "set-aside: records without a base"),
+    "ack before fsync": Harm(*_LOST, "set-aside: records without a base", _WENT_BACK),
     "no memory of requests": _DONE_TWICE,
     "a forgotten request is taken for a new one": Harm(*_REPEATED, aim=_SHORT_MEMORY),
     "memory by wall clock": _DONE_TWICE,
@@ -71,7 +72,7 @@ HARMS = {
     "items without a checksum": Harm(
         *_DIVERGED, "never-written", "not-as-written", "not-linearizable"
     ),
-    "wiped disk taken for the old one": Harm(*_LOST, "two-leaders", *_UNSERVED),
+    "wiped disk taken for the old one": Harm(*_LOST, _WENT_BACK, "two-leaders", *_UNSERVED),
     "difference found and left": Harm("not-converged: is damaged|members"),
     "entries stay in indexes": Harm("index-differs"),
     "nothing behind a snapshot": Harm(*_DIVERGED, *_UNSERVED),
