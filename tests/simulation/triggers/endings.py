@@ -56,7 +56,18 @@ class LossyFunction(Consumer):
 
 
 class Endings(Triggers):
-    """Raises counters while triggers fall behind, and then ends their stream."""
+    """Raises counters while triggers fall behind, and then ends their stream.
+
+    Attributes:
+        rates: The writes in a second, of which a run draws one.
+        kinesis_up_share: The share of the runs in which Kinesis is there all the time.
+        enabling_share: The share of the mapping's updates that leave it enabled.
+        pauses_s: The pauses before and after the stream's end, likewise drawn.
+    """
+
+    rates = (1, 8)
+    kinesis_up_share, enabling_share = 0.3, 0.4
+    pauses_s = (0, 3 * RETENTION_S), (0, 4 * RETENTION_S)
 
     def __init__(self, cluster, *, is_calm):
         super().__init__(cluster, is_calm=is_calm)
@@ -81,19 +92,19 @@ class Endings(Triggers):
         )
 
     def begin(self):
-        self._every(self.rng.choice((1, 8)), self._write)
+        self._every(self.rng.choice(self.rates), self._write)
         self._every(0.3, lambda: self._at_admin(self._split))
         self._every(0.1, self._restart_admin)
         self._every(0.3, lambda: self._at_admin(self._update))
         self._every(0.3, self._stick)
-        self.kinesis.is_up = self.rng.random() < 0.3
+        self.kinesis.is_up = self.rng.random() < self.kinesis_up_share
 
     def _stick(self):
         self.function.stuck_key = self.rng.choice((None, "b", "c"))
 
     async def _update(self, catalog):
         for row in catalog.view.rows(MappingRow).values():
-            is_enabled = self.rng.random() < 0.4
+            is_enabled = self.rng.random() < self.enabling_share
             await self._change(
                 catalog, replace(row, settings=self._settings(row.id), is_enabled=is_enabled)
             )
@@ -102,7 +113,7 @@ class Endings(Triggers):
     def check(self):
         world, rng = self.world, self.rng
         counters = {item["pk"]["S"]: int(item["n"]["N"]) for item in self._checked_items()}
-        world.run(world.now + rng.choice((0, 3 * RETENTION_S)))
+        world.run(world.now + rng.choice(self.pauses_s[0]))
         if not self.kinesis.is_up and counters:
             took_effect("Kinesis was away for longer than the retention")
         self.kinesis.is_up = True
@@ -111,7 +122,7 @@ class Endings(Triggers):
             self._call("DeleteTable")
         else:
             self._call("UpdateTable", StreamSpecification={"StreamEnabled": False})
-        world.run(world.now + rng.choice((0, 4 * RETENTION_S)))
+        world.run(world.now + rng.choice(self.pauses_s[1]))
         self.function.stuck_key = None
         wait(world, partial(self._unaccounted, counters), "lost-in-silence", RECOVERY_S, 1.0)
         if not is_deleted:
@@ -156,16 +167,35 @@ class Endings(Triggers):
         return ""
 
 
+class LateEndings(Endings):
+    """Both triggers stand still until the stream has ended and expired."""
+
+    rates = (2,)
+    kinesis_up_share = enabling_share = 0.0
+    pauses_s = (3 * RETENTION_S,), (4 * RETENTION_S,)
+
+    def begin(self):
+        super().begin()
+        self._at_admin(self._update)
+
+
 class Run(Preset):
     faults_s = 11.0
+    calm_every, endings = 2, Endings
     bounds = ((processes, "STREAM_RETENTION_S", RETENTION_S),)
 
     def __init__(self, world, directory, _error_log):
         cluster = Cluster(world, directory, Site(processes.REGION, "", {}, 3, 1, 2))
-        is_calm = world.seed % 2 == 0
+        is_calm = world.seed % self.calm_every == 0
         self.world, self.fate = world, TriggerFate(cluster)
         self.fate.is_on = not is_calm
-        self.parts = [Endings(cluster, is_calm=is_calm)]
+        self.parts = [self.endings(cluster, is_calm=is_calm)]
+
+
+class LateRun(Run):
+    """A run without faults whose triggers are as late as they can be."""
+
+    calm_every, endings = 1, LateEndings
 
 
 simulate = partial(workload.simulate, preset=Run)

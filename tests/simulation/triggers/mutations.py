@@ -10,6 +10,7 @@ from admin.triggers.targets.destinations import KinesisStream
 from storagenode.workers.streams.destinations import DestinationBacklogs
 from tests.simulation.patching import rewritten
 from tests.simulation.planted import Harm
+from tests.simulation.triggers.endings import LateRun
 from tests.simulation.triggers.play import CalmRun
 
 MUTATIONS = {
@@ -86,10 +87,12 @@ ENDING_MUTATIONS = {
     "nothing is kept for a destination": (DestinationBacklogs, "needs_from", lambda *_: None),
 }
 ENDING_HARMS = {
-    "a reader finishes without looking at its stream's end": Harm("lost-in-silence"),
-    "a stream that has expired is not accounted for": Harm(
-        "lost-in-silence", "not-balanced: Stream not found"
+    "a reader finishes without looking at its stream's end": Harm(
+        "lost-in-silence", preset=LateRun
     ),
-    "positions are taken for changes": Harm(r"not-balanced: \d+ changes, but"),
-    "nothing is kept for a destination": Harm("gap: kinesis"),
+    "a stream that has expired is not accounted for": Harm(
+        "lost-in-silence", "not-balanced: Stream not found", preset=LateRun
+    ),
+    "positions are taken for changes": Harm(r"not-balanced: \d+ changes, but", preset=LateRun),
+    "nothing is kept for a destination": Harm("gap: kinesis", "not-delivered", preset=LateRun),
 }
