@@ -375,7 +375,7 @@ SCRIPTS = (restored, founded_anew, copy_without_identity, copy_takes_over)
 BUGS: dict[str, tuple[Callable[[Scene], None], Patch]] = {
     "any sender is believed": (
         copy_without_identity,
-        (router.regions.service, "why_refused", lambda *_: ""),
+        (router.regions.service, "why_refused", lambda *_, **__: ""),
     ),
     "a copy answers at once": (
         copy_takes_over,

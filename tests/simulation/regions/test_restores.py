@@ -1,11 +1,11 @@
 """Regions that come back with older data: the directed runs of `restores.py`, and their planted bugs."""
 
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
-from tests.simulation.clusters.world import Violation
-from tests.simulation.patching import mutated
+from tests.simulation.planted import Harm, find
 from tests.simulation.regions.restores import BUGS, SCRIPTS, Scene, play
 
 
@@ -17,8 +17,4 @@ def test_regions_end_alike(script: Callable[[Scene], None]) -> None:
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_found(bug: str) -> None:
     script, patch = BUGS[bug]
-    with (
-        mutated([patch]),
-        pytest.raises(Violation, match=r"unnoticed|regions-differ|written-by-a-copy"),
-    ):
-        play(script, 0)
+    find(partial(play, script), patch, Harm("written-by-a-copy"))
