@@ -11,6 +11,8 @@ LONGEST = (
     "tests/simulation/test_every_simulator.py",
 )
 """Tests that go first among the early or the late groups, so that no worker is left alone with them."""
+WITH_CLUSTERS = ("tests/cluster/", "tests/damage/", "tests/upgrade/")
+"""Folders in which a single test can take minutes, so that a whole file would keep one worker for too long."""
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -46,7 +48,7 @@ def _group_of(item: pytest.Item) -> str:
         return "console"
     if "conformance" in item.path.parts:
         return "conformance"
-    if item.nodeid.startswith("tests/cluster/") and not _has_fixture(item, "module"):
+    if item.nodeid.startswith(WITH_CLUSTERS) and not _has_fixture(item, "module"):
         return item.nodeid
     return str(item.path)
 
