@@ -8,6 +8,7 @@ The exit code is 0 if all of the chosen parts have passed, and 1 if not.
 """
 
 import argparse
+import signal
 import subprocess
 import sys
 import time
@@ -115,4 +116,6 @@ def main(
 
 
 if __name__ == "__main__":
+    # A shell starts background jobs with SIGINT ignored. Only the tests would then stop, and the gate go on.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.exit(main(sys.argv[1:]))
