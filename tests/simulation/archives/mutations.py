@@ -180,7 +180,9 @@ HARMS = {
     "entries of local indexes copied as items": Harm(
         "error-logged: 'Write'.*MalformedItem", *_WRONG, aim=(Run, "indexed_share", 1.0)
     ),
-    "base copies swept that old times need": Harm("lost"),
+    "base copies swept that old times need": Harm(
+        "lost", preset=scenes.ShortDays, script=scenes.the_earliest_times
+    ),
     "objects of backups swept": Harm("lost: backups/"),
     "missing segments passed over": _in_scene(scenes.each_segment_missing, *_WRONG),
 }

@@ -63,6 +63,22 @@ class Scene(play.CalmRun):
             self.sleep(0.3)
 
 
+class ShortDays(Scene):
+    """The same with the short days and the frequent base copies of `play.py`, so that objects are swept."""
+
+    bounds = play.SMALL
+
+
+def the_earliest_times(scene: Scene) -> None:
+    """The first time of the period stays readable while newer base copies come."""
+    for _ in range(play.DAY_S):
+        scene.sleep(0.5)
+        window = scene.readers.windows()[-1]
+        moment = Moment(scene.readers.table_id, window.earliest_us, window.folder)
+        scene.readers.finish([scene.readers.read(moment)])
+    scene.rest()
+
+
 def every_change(scene: Scene) -> None:
     scene.sleep(1.5)
     scene.rest()

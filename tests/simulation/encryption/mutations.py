@@ -7,7 +7,7 @@ from storagenode.encryption.conversion import Conversion
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.engines.blobs.engine import BlobEngine
 from tests.simulation.clusters.disk import LogFiles
-from tests.simulation.encryption.play import QuietRun
+from tests.simulation.encryption.play import BusyRun, QuietRun
 from tests.simulation.encryption.scenes import scrubs_of_a_locked_table
 from tests.simulation.patching import no, rewritten
 from tests.simulation.planted import Harm
@@ -44,7 +44,8 @@ def _once_switched_on(violation, *step_names, aim=()):
 
 
 HARMS = {
-    "a conversion overwrites a newer value": Harm("replicas-differ"),
+    # An older value makes a replica differ from the others, and mostly from its own count of bytes.
+    "a conversion overwrites a newer value": Harm("replicas-differ", "counters", preset=BusyRun),
     "a conversion leaves the feeds": _once_switched_on("plain-text: engine|blob files"),
     "a table is not converted": _once_switched_on(
         "not-converged: not under its table's key", "give_the_table_a_key"

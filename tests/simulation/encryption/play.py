@@ -8,12 +8,14 @@ and none may need a master key from before the last rotation that was acknowledg
 before the last rotation of those keys may open a record.
 """
 
+import asyncio
 import math
 import os
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from uuid import UUID
 
 from admin.control.access import rotation
@@ -347,10 +349,7 @@ class QuietRun(EncryptedRun):
     def play(self, step_names):
         """Take the steps of these names, each when the one before is done."""
         world = self.world
-        world.after(0.5, self._create_table)
-        if not world.run(20.0, lambda: self._is_table_active):
-            world.violate("no-table", "after 20 s without faults")
-        world.run(world.now + 1.0)
+        self._fill()
         self.stop()
         self._watch_disks()
         for name in step_names:
@@ -358,6 +357,13 @@ class QuietRun(EncryptedRun):
             getattr(self, name)()
             world.run(world.now + 1.0)
             self.converge(world.now + QUIET_S)
+
+    def _fill(self):
+        world = self.world
+        world.after(0.5, self._create_table)
+        if not world.run(20.0, lambda: self._is_table_active):
+            world.violate("no-table", "after 20 s without faults")
+        world.run(world.now + 1.0)
 
     def _watch_disks(self):
         """Search each disk in the turn in which its key file changes, as if the power failed then."""
@@ -393,6 +399,27 @@ class QuietRun(EncryptedRun):
 
     def give_the_table_a_key(self):
         call(self.cluster, "UpdateTable", TableName=TABLE, SSESpecification={"Enabled": True})
+
+
+class BusyRun(QuietRun):
+    """The clients go on writing while encryption is switched on, and each read of the conversion is slow."""
+
+    @classmethod
+    def bounds_of(cls, seed):
+        async def slow_thread(function, *arguments):
+            result = await asyncio.to_thread(function, *arguments)
+            await asyncio.sleep(0.2)
+            return result
+
+        slow = SimpleNamespace(to_thread=slow_thread, Event=asyncio.Event)
+        return *super().bounds_of(seed), (conversion, "asyncio", slow)
+
+    def play(self):
+        self._fill()
+        self.switch_on()
+        self.world.run(self.world.now + 3.0)
+        self.stop()
+        self.converge(self.world.now + 3 * QUIET_S)
 
 
 def simulate(seed, *, scene=None, **options):
