@@ -1,7 +1,7 @@
 """PartiQL reads of global indexes through the dispatcher, over partition groups in memory."""
 
 import json
-from base64 import urlsafe_b64decode
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 import msgspec
 import pytest
@@ -76,7 +76,7 @@ def test_a_select_pages(things):
             break
         assert sorted(body["LastEvaluatedKey"]) == ["g", "pk", "sk"]
         token = {"NextToken": body["NextToken"]}
-    assert found == "41236"
+    assert found == "12364"  # in the order of the keys, not in that of the list
     token = select(things, text, Limit=2)["NextToken"]
     other = text.replace('"keys"', '"all"')
     assert select_error(things, other, NextToken=token) == "NextToken does not match request"
@@ -131,15 +131,20 @@ def test_the_other_indexes_of_such_a_table_work(things):
     assert row["Item"] == {"sk": s("1")}
 
 
-@pytest.mark.parametrize(("length", "version"), [(1, 1), (2041, 1), (2042, 2), (2048, 2)])
+@pytest.mark.parametrize(
+    ("length", "version"), [(1, 1), (2041, 1), (2042, 2), (2048, 2), (2048, 3)]
+)
 def test_every_token_fits_into_a_request(length, version):
+    """Only a read that goes on from a token of version 1 or 2 gets such tokens."""
     things = build(indexes=INDEXES[1:2])
     key = "\0" * length  # JSON takes six characters for each
-    things.put(item(key, "1", g=s(key)), item(key, "2", g=s(key)))
-    statement = 'SELECT sk FROM Things."keys"'
-    first = select(things, statement, Limit=1)
+    things.put(*(item(key, sort_key, g=s(key)) for sort_key in "012"))
+    statement, digest = 'SELECT sk FROM Things."keys"', "6566a85e5dd1869270b3d940bc34f448"
+    begun = [max(version, 2), digest, select(things, statement, Limit=1)["LastEvaluatedKey"]]
+    token = urlsafe_b64encode(msgspec.msgpack.encode(begun)).decode()
+    first = select(things, statement, Limit=1, NextToken=token)
     rest = select(things, statement, NextToken=first["NextToken"])
     assert sort_keys(first) + sort_keys(rest) == "12"
     content = urlsafe_b64decode(first["NextToken"])
     read = json.loads if version == 1 else msgspec.msgpack.decode
-    assert read(content) == [version, "6566a85e5dd1869270b3d940bc34f448", first["LastEvaluatedKey"]]
+    assert read(content) == [version, digest, first["LastEvaluatedKey"]]
