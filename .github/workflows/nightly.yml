@@ -15,7 +15,7 @@ jobs:
       matrix:
         parts:
           - damage faults upgrade
-          - backups cluster timed
+          - backups cluster timed local
           - commands programs deploy long
           - scenes simulation planted
           - seeds chaos packages

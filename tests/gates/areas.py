@@ -67,19 +67,19 @@ AREAS = (
     Area(
         "global and strong tables",
         "*/regions */global_tables/ */strong_tables/ */conversions/ *stretch storagenode/feed/",
-        "scenes simulation cluster chaos",
+        "scenes simulation cluster local chaos",
     ),
     Area(
         "keys, backups, exports, imports, recovery, triggers",
         "*/encryption/ */kms *backups/ */archive/ */recovery/ */triggers/ */new_identity/ runtime/objects/ "
         "router/services/functions/ datamodel/files/",
-        "backups simulation cluster programs chaos long",
+        "backups simulation cluster local programs chaos long",
         ("make backups", "python -m tests.simulation operator --seeds 0:200"),
     ),
     Area(
         "what a client sends or gets",
         "router/ services/ catalog/ datamodel/ proto/dynamodb.proto",
-        "cluster programs",
+        "cluster local programs",
         (
             "python -m tests.model --minutes 10",
             "make fuzz",
@@ -105,13 +105,13 @@ AREAS = (
     Area(
         "DAX, the Python client, the manual's examples",
         "*/dax quorate/ README.md docs/run/ docs/examples/ tests/support/dax_client.cjs",
-        "programs",
+        "local programs",
     ),
     Area(
         "`quorate local` and the fixtures for users",
         "quorate/testing/ quorate/_local/ quorate/pytest_plugin.py cli/up/ *composition.py "
         "tests/local/testing/repeat.py",
-        "programs",
+        "local programs",
         ("make sample", "make conformance-local"),
     ),
     Area(

@@ -63,6 +63,7 @@ GATE = {
     "backups": Part("backups, restores and keys on real clusters"),
     "cluster": Part("all other tests on real clusters, and broken requests"),
     "commands": Part("the commands on users' data"),
+    "local": Part("the slower features on `quorate local`, such as triggers and strong tables"),
     "programs": Part("tests with a browser, other clients and other servers"),
     "deploy": Part("systemd, the chart, the workflows, the wheel, and this gate"),
     "timed": Part("tests that assert a time, one by one", jobs=1),

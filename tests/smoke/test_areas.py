@@ -65,7 +65,7 @@ def test_areas_name_only_parts_and_commands_that_exist():
         ("tests/simulation/test_d.py", "simulation planted"),
         ("tests/simulation/test_e.py", "simulation"),
         ("tests/cluster/faults/script.py", "faults"),
-        ("cli/backups/new.py", "cluster backups commands programs simulation long chaos"),
+        ("cli/backups/new.py", "cluster backups commands local programs simulation long chaos"),
         ("docs/understand/backups/new.md", ""),
     ],
 )

@@ -53,9 +53,18 @@ def test_a_simulators_seed_passes(shell):
     python(shell, "-m", "tests.simulation", "erasures", "--seeds", "1:2")
 
 
-def test_a_commands_tests_pass(shell):
+def test_a_commands_tests_pass(shell, tmp_path):
     tests = "tests/unit/cli/test_operators_slips.py"
-    python(shell, "-m", "pytest", "-q", "-p", "no:cacheprovider", tests)
+    python(
+        shell,
+        "-m",
+        "pytest",
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        f"--basetemp={tmp_path / 'temp'}",
+        tests,
+    )
 
 
 def test_neither_the_product_nor_botocore_finds_a_key(shell):
