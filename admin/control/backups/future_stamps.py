@@ -62,7 +62,8 @@ async def _narrowed(
         and (each is row.windows[-1] or each.latest_us > span.until_us)
         for each in row.windows
     )
-    after_us, is_narrowed = asked_us, True
+    # A round that began before the clock was corrected has a time from before the span, and so settles nothing.
+    after_us, is_narrowed = asked_us, asked_us >= span.after_us
     for group, report in reports.items():
         archived = report.archived
         assert archived is not None, "only partitions of the window are looked at"
