@@ -13,11 +13,12 @@ from catalog.erasures.rows import ErasureRow
 from datamodel.items.erased_keys import ErasureRule
 from proto.admin_pb2 import DescribeErasuresRequest
 from runtime.cluster.catalog import insert
-from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas import evaluation
 from storagenode.workers.erasures import pages
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated, no, rewritten
+from tests.simulation.planted import Harm, find
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import TABLE, play
 from tests.support.erasing import erase_fields
@@ -160,11 +161,14 @@ def test_no_old_attribute_outlives_updates_and_kills(script, seed):
 
 
 @pytest.mark.parametrize("script", [regional, in_two_regions])
-def test_the_check_finds_updates_that_build_on_erased_items(script):
-    old, new = "if self._feed.erasing is None else", "if actions[0].kind != DELETE else"
-    planted = rewritten(Evaluator, "_evaluate_actions", old, new)
-    with mutated([planted]), pytest.raises(AssertionError, match="has survived"):
-        play(lambda scene: script(scene, 0), 0, letters="ab")
+def test_a_planted_bug_is_found_whose_updates_build_on_erased_items(script):
+    old = "old_body is not None and type(stored) is not Hidden"
+    new = "old_body is not None and (kind == UPDATE or type(stored) is not Hidden)"
+    find(
+        lambda seed: play(lambda scene: script(scene, 0), seed, letters="ab"),
+        rewritten(evaluation, "_act", old, new),
+        Harm("AssertionError: has survived"),
+    )
 
 
 def away(scene):
