@@ -181,9 +181,10 @@ def test_a_log_that_a_power_cut_has_torn_is_no_damage(debians_leveldb, directory
 
 
 @pytest.mark.needs("g++")
-def test_gross_damage_is_cut_or_reported_without_an_abort(debians_leveldb):
+def test_gross_damage_is_cut_or_reported_without_an_abort(debians_leveldb, tmp_path):
     test = "tests/damage/test_engine_files.py::test_gross_damage_to_every_file"
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test]
+    command.append(f"--basetemp={tmp_path / 'temp'}")
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

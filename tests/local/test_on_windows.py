@@ -99,10 +99,11 @@ def test_the_server_ends_with_the_process_that_it_watches(monkeypatch):
         assert server.process.wait(60) == 0
 
 
-def test_the_corpus_where_it_needs_sockets_clocks_and_files():
+def test_the_corpus_where_it_needs_sockets_clocks_and_files(tmp_path):
     parts = "protocol or auto_scaling or backups or exports or imports or time_to_live or scan"
     chosen = f"({parts}) and not client"  # it needs nothing more of the system
     arguments = ["-q", "--local", "tests/conformance/test_corpus.py", "-k", chosen]
+    arguments.append(f"--basetemp={tmp_path / 'temp'}")
     program = (
         "import sys, pytest, tests.local.process\n"
         f"tests.local.process.COMMAND = {COMMAND!r}\n"
