@@ -1,7 +1,9 @@
-"""A seed decides the run of whole simulated clusters, and such runs find planted bugs."""
+"""A seed decides the run of whole simulated clusters, and their planted bugs are found."""
 
 import pytest
 
+from tests.simulation.clusters.mutations.all_rules import MUTATIONS
+from tests.simulation.clusters.mutations.joint import JOINT_MUTATIONS
 from tests.simulation.clusters.workload import simulate
 from tests.simulation.planted import find_bug
 from tests.simulation.running import output_of
@@ -29,6 +31,11 @@ def test_conversions_replay_in_whatever_order_a_set_has_the_regions():
     assert digests[0] == digests[1]
 
 
-@pytest.mark.parametrize("bug", ["ack before fsync", "a forgotten request is taken for a new one"])
+@pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
     find_bug("clusters", bug)
+
+
+@pytest.mark.parametrize("bug", JOINT_MUTATIONS)
+def test_a_planted_bug_of_transactions_in_one_entry_is_found(bug):
+    find_bug("transactions", bug)

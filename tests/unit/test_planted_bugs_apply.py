@@ -6,6 +6,7 @@ otherwise only a slow test would say so. If one fails here, make the bug fit the
 
 import inspect
 from importlib import import_module
+from pathlib import Path
 from pkgutil import resolve_name
 
 import pytest
@@ -54,7 +55,6 @@ def plant_in_model(bug):
 OTHERS = {
     "simulation.raft.rules:RULES": plant_rules,
     "simulation.engine.mutations:REWRITES": lambda bug: plant_patches(rewritten(*bug[1:])),
-    "simulation.clusters.mutations.joint:DIRECTED_MUTATIONS": plant_patches,
     "simulation.history.mutations:BUGS": lambda bug: plant_patches(bug.patches),
     "simulation.regions.restores:BUGS": lambda bug: plant_patches(bug[1]),
     "simulation.scenes.test_history:BUGS": lambda bug: plant_patches(bug[0]),
@@ -73,6 +73,24 @@ def test_the_bugs_of_a_simulator_apply(name):
 def test_each_bug_of_a_simulator_names_its_violation(name):
     simulator = SIMULATORS[name]
     assert simulator.harms.keys() == simulator.mutations.keys()
+
+
+def test_a_test_of_the_gate_searches_for_each_bug_of_a_simulator(monkeypatch):
+    searched, root = set(), Path(__file__).parents[2]
+    for path in (root / "tests/simulation").rglob("test_*.py"):
+        if "find_bug(" not in path.read_text():
+            continue
+        module = import_module(".".join(path.relative_to(root).with_suffix("").parts))
+        monkeypatch.setattr(
+            module, "find_bug", lambda name, bug: searched.add((SIMULATORS[name].bugs, bug))
+        )
+        for name, test in vars(module).items():
+            if name.startswith("test_a_planted_bug") and "find_bug" in test.__code__.co_names:
+                (cases,) = (each for each in test.pytestmark if each.name == "parametrize")
+                for bug in cases.args[1]:
+                    test(bug)
+    planted = {(each.bugs, bug) for each in SIMULATORS.values() for bug in each.mutations}
+    assert not planted - searched
 
 
 @pytest.mark.parametrize("name", OTHERS)

@@ -73,7 +73,7 @@ def drawn(seed: int) -> dict[str, float]:
     share = chance.choice((0.0, 0.15, 0.5))
     values = {MEMORY: chance.choice((200_000, 200_000, 1_500_000))} if seed % 2 else {}
     for name, choices in (LIMITS | THRESHOLDS).items():
-        # Each has a generator of its own, so that one more limit does not change what recorded seeds draw.
+        # Each has a generator of its own, so that one more limit does not change what a seed draws for the others.
         own = random.Random(f"{name} {seed}")
         if own.random() < share:
             values[name] = own.choice(choices)

@@ -439,12 +439,12 @@ def _check_chain(world: World, group: int, shards: Iterable[Any]) -> None:
     """Shards of one stream follow one another without gap, each naming the one before."""
     before = None
     for shard in shards:
+        if before is not None and before.last is None:
+            world.violate("shards", (group, "open before another", before, shard))
         if before is not None and before.label == shard.label:
             expected = (before.last + 1, group, before.first)
             if (shard.first, shard.parent_group, shard.parent_first) != expected:
                 world.violate("shards", (group, before, shard))
-        if before is not None and before.last is None:
-            world.violate("shards", (group, "open before another", before, shard))
         before = shard
 
 

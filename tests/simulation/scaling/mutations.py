@@ -2,9 +2,10 @@
 
 from admin.control.moves.choice import _Plan
 from admin.control.moves.replica_jobs import ReplicaJobs
+from tests.simulation.clusters.scenes.stage import in_scene
 from tests.simulation.patching import nothing, rewritten, yes
 from tests.simulation.planted import Harm
-from tests.simulation.scaling import play
+from tests.simulation.scaling import play, scenes
 
 MUTATIONS = {
     "the old replica goes before the new one votes": rewritten(
@@ -25,11 +26,11 @@ def only_shape(name):
 HARMS = {
     "the old replica goes before the new one votes": Harm("copies", aim=only_shape("grown")),
     "a move may leave its zone": Harm("zones", aim=only_shape("scattered")),
-    "a node receives any number of replicas at once": Harm(
-        "too-many-moves: to a node", aim=only_shape("grown")
+    "a node receives any number of replicas at once": in_scene(
+        scenes.cluster_doubles, "too-many-moves: to a node", aim=scenes.ONE_MOVE_TO_A_NODE
     ),
-    "stray partitions stay where they are": Harm(
-        "copysets", "not-settled", aim=only_shape("scattered")
+    "stray partitions stay where they are": in_scene(
+        scenes.table_begins_astray, "copysets: overlap"
     ),
-    "copysets are not evened out": Harm("copysets", "not-settled", aim=only_shape("grown")),
+    "copysets are not evened out": in_scene(scenes.cluster_doubles, "copysets: not evenly filled"),
 }

@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.planted import find_bug, planted
 from tests.simulation.running import passing
-from tests.simulation.scaling.mutations import only_shape
+from tests.simulation.scaling.mutations import MUTATIONS, only_shape
 
 
 @pytest.mark.parametrize("shape", ["grown", "scattered", "unequal", "four zones"])
@@ -15,8 +15,6 @@ def test_a_cluster_comes_to_rest_on_its_copysets(shape):
     assert stats["log: members changed"]
 
 
-@pytest.mark.parametrize(
-    "bug", ["the old replica goes before the new one votes", "a move may leave its zone"]
-)
+@pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
     find_bug("scaling", bug)

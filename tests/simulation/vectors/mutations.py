@@ -5,8 +5,11 @@ from storagenode.feed.index_writes import ItemChange
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
 from storagenode.replicas.reads.vectors.searches import VectorSearches
+from tests.simulation.clusters.scenes.stage import in_scene
 from tests.simulation.patching import rewritten
 from tests.simulation.planted import Harm
+from tests.simulation.vectors import scenes
+from tests.simulation.vectors.play import SMALL
 
 MUTATIONS = {
     "a removed vector keeps its entry": rewritten(
@@ -29,4 +32,25 @@ MUTATIONS = {
         InvertedFile, "_recentre", "block.remove(places.tolist())", "pass"
     ),
 }
-HARMS = dict.fromkeys(MUTATIONS, Harm("not-exact", "bad-answer"))
+_WRONG = "not-exact", "bad-answer"
+_FOUND_TWICE = r"error-logged: KeyError\('v'\)|each vector is in one block"
+"""A search takes the vector out of each entry that it finds, and fails if it finds one again."""
+HARMS = {
+    "a removed vector keeps its entry": Harm(*_WRONG),
+    "one partition is asked": Harm(*_WRONG),
+    "a range outlives a snapshot": in_scene(
+        scenes.follower_gets_a_snapshot, "not-exact", aim=SMALL
+    ),
+    "a range takes its neighbour's changes": in_scene(
+        scenes.writes_follow_a_split, "not-exact", aim=SMALL
+    ),
+    "changes during a step are lost": in_scene(
+        scenes.write_comes_during_a_step, "not-exact", aim=SMALL
+    ),
+    "a split forgets the noted changes": in_scene(
+        scenes.split_follows_a_write, "not-exact", aim=SMALL
+    ),
+    "a moved vector stays in its list": in_scene(
+        scenes.all_vectors_change, "not-exact", _FOUND_TWICE, aim=SMALL
+    ),
+}

@@ -1,4 +1,4 @@
-"""Rules of the product switched off, one at a time: each must be missed within a number of seeds."""
+"""Rules of the product switched off, one at a time. `harms` says what each must cause, and where."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -16,7 +16,7 @@ from storagenode.feed.consumers import Kind
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.index_writes import ItemChange
 from storagenode.feed.recording import Recorder
-from storagenode.replicas.evaluation import Effect, evaluate
+from storagenode.replicas.evaluation import evaluate
 from storagenode.replicas.feed_mutations import noted_expiries
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.feed import LeaderFeed
@@ -29,7 +29,12 @@ from tests.simulation.patching import rewritten
 
 def _do_any_batch(self: Evaluator, request: Write, batch: FeedBatch) -> Any:
     """A batch that comes twice, or late, is done again."""
-    return evaluate(request.actions, self.stored) if request.actions else Effect()
+    if request.actions:
+        return evaluate(request.actions, self.stored)
+    return _EVALUATE_BATCH(self, request, batch)  # such as a source's question for the position
+
+
+_EVALUATE_BATCH = Evaluator._evaluate_batch
 
 
 def _count_when_sent(self: Target, batch: FeedBatch, entries: Any) -> None:

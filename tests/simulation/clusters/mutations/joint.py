@@ -79,9 +79,6 @@ JOINT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "note_position",
         nothing,
     ),
-}
-JOINT_HARMS = harms.JOINT_HARMS
-DIRECTED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: given up and done all the same": (
         LeaderTransactions,
         "_decide",
@@ -90,4 +87,4 @@ DIRECTED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: before what was heard of": (Leadership, "has_earlier", no),
     "joint: shares at their own times": (_JointEntry, "_stamp", nothing),
 }
-"""Left to scenarios: they need a very late copy, or do harm that `transactions` does not look for."""
+JOINT_HARMS = harms.JOINT_HARMS

@@ -76,7 +76,7 @@ async def _open_as_from_the_beginning(
     """The replica of a child that a node lacks begins with nothing, and votes."""
     partition = missing.partition
     if partition.parents:
-        missing = replace(missing, partition=replace(partition, epoch=1))
+        missing = structs.replace(missing, partition=replace(partition, epoch=1))
     await _OPEN(self, missing)
 
 

@@ -1,4 +1,4 @@
-"""Rules of a recovery switched off, one at a time: each must be missed within a number of seeds."""
+"""Rules of a recovery switched off, one at a time, and what each must cause."""
 
 from typing import Any
 
@@ -8,6 +8,7 @@ from storagenode.network.given_up import GivenUpDisks
 from storagenode.serving import recovery_service
 from storagenode.workers.global_indexes.feeder import Target
 from tests.simulation.groups.recovery import play
+from tests.simulation.groups.recovery.stale_survivor import StaleSurvivor
 from tests.simulation.planted import Harm
 
 _HELD = recovery_service._held
@@ -39,9 +40,11 @@ ONE_SURVIVOR = (play, "NODES", [3]), (play, "COMEBACKS", ["as they were"])
 HARMS = {
     "the warning names too late a time": Harm("lost", aim=ONE_SURVIVOR),
     "a disk that was given up goes on": Harm("given-up-disk-runs", aim=ONE_SURVIVOR),
-    "nothing follows the restart": Harm("index-differs", "archive-differs"),
-    "an index stays out of step": Harm("index-differs", "not-whole: jobs"),
+    "nothing follows the restart": Harm("index-differs", preset=StaleSurvivor, has_stream=False),
+    "an index stays out of step": Harm(
+        r"not-whole: jobs \[\(.recover", preset=StaleSurvivor, has_stream=False
+    ),
     "the feed goes on as if nothing was lost": Harm(
-        "stream-misses", "index-differs", "archive-differs"
+        "stream-misses", "no-service: GetShardIterator", preset=StaleSurvivor, has_stream=True
     ),
 }

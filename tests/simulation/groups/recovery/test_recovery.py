@@ -13,15 +13,14 @@ from storagenode.engines.engine import DATA, RESTARTING, data_range, group_key
 from storagenode.groups import restarts
 from storagenode.repair.recovery import Survivor
 from tests.simulation.clusters.copies import call, create, put
+from tests.simulation.groups.recovery.mutations import MUTATIONS
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.planted import find_bug
 from tests.simulation.regions.restores import Scene, play
 from tests.simulation.scenes.calm import calm_cluster
 
 
-@pytest.mark.parametrize(
-    "rule", ["the warning names too late a time", "a disk that was given up goes on"]
-)
+@pytest.mark.parametrize("rule", MUTATIONS)
 def test_a_planted_bug_is_found(rule):
     find_bug("recoveries", rule)
 
