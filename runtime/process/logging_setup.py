@@ -195,7 +195,16 @@ def _is_ours(record: logging.LogRecord) -> bool:
 
 def _is_shown(record: logging.LogRecord) -> bool:
     """Whether a record may be logged. Libraries debug with whole requests, their headers and bodies."""
-    return record.levelno > logging.DEBUG or _is_ours(record)
+    return _is_ours(record) or (record.levelno > logging.DEBUG and not _has_lost_its_caller(record))
+
+
+def _has_lost_its_caller(record: logging.LogRecord) -> bool:
+    """Whether gRPC reports an answer that it could not send, because the caller had cancelled or gone.
+
+    gRPC logs that as an error with a traceback whenever the failed send is noticed before the end of the call.
+    """
+    is_of_grpc = record.name.startswith("grpc.")
+    return is_of_grpc and str(_error_of(record)).startswith('Failed "execute_batch"')
 
 
 def _timestamp(record: logging.LogRecord) -> datetime:

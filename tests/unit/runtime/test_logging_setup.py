@@ -1,11 +1,14 @@
 """Structured logs."""
 
+import asyncio
 import io
 import json
 import logging
 
+import grpc
 import pytest
 
+from runtime.process.channels import cluster_server, open_blocking_channel
 from runtime.process.logging_setup import (
     LoggedLine,
     TextFormatter,
@@ -104,6 +107,54 @@ def test_a_disabled_record_is_not_formatted():
     logging.getLogger("x").debug("%s", Argument("disabled"))
     logging.getLogger("x").info("%s", Argument("enabled"))
     assert formatted == ["enabled"]
+
+
+def _log_of_cancelled_calls(stream, reported: list[logging.LogRecord]) -> str:
+    """Cancel calls of a streaming handler after their first message, until gRPC has reported an error."""
+
+    def cancel_one(port):
+        with open_blocking_channel(f"127.0.0.1:{port}") as channel:
+            call = channel.unary_stream("/test/Stream")(b"")
+            next(call, None)
+            call.cancel()
+
+    async def serve():
+        server = cluster_server()
+        handlers = {"Stream": grpc.unary_stream_rpc_method_handler(stream)}
+        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test", handlers)])
+        port = server.add_insecure_port("127.0.0.1:0")
+        await server.start()
+        for _ in range(1000):
+            if reported:
+                break
+            await asyncio.to_thread(cancel_one, port)
+        await server.stop(None)
+
+    out = io.StringIO()
+    configure_logging("p", "text", out)
+    witness = logging.Handler(logging.ERROR)
+    witness.emit = reported.append
+    logging.getLogger().addHandler(witness)
+    asyncio.run(serve())
+    return out.getvalue()
+
+
+def test_a_caller_that_goes_while_it_is_answered_is_no_error():
+    async def endless(_request, _context):
+        while True:
+            yield bytes(1 << 20)
+
+    reported = []
+    assert _log_of_cancelled_calls(endless, reported) == ""
+    assert "ExecuteBatchError" in reported[0].getMessage()
+
+
+def test_a_handler_that_raises_stays_an_error():
+    async def broken(_request, _context):
+        yield b""
+        raise KeyError
+
+    assert "KeyError" in _log_of_cancelled_calls(broken, [])
 
 
 def test_unknown_format_is_refused():
