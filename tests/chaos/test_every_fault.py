@@ -12,6 +12,9 @@ from tests.cluster.harness import ROOT
 
 pytestmark = pytest.mark.timeout(1800)
 
+OF_BLOBS = ["kill-in-blobs"]
+"""The faults that need a cluster whose items lie in blob files."""
+
 
 def play(*arguments: str) -> str:
     command = [sys.executable, "-m", *arguments]
@@ -20,10 +23,18 @@ def play(*arguments: str) -> str:
     return done.stdout
 
 
-def test_a_cluster_with_all_features():
-    printed = play("tests.chaos", "--all-features", "--rounds=1", *FAULTS)
+@pytest.mark.parametrize(
+    ("flag", "faults"),
+    [
+        ("--all-features", [each for each in FAULTS if each not in OF_BLOBS]),
+        ("--large-items", OF_BLOBS),
+    ],
+    ids=["all-features", "large-items"],
+)
+def test_one_cluster(flag, faults):
+    printed = play("tests.chaos", flag, "--rounds=1", *faults)
     assert re.findall(r"^skipped .*", printed, re.MULTILINE) == []
-    assert f"\n{len(FAULTS)} faults in " in printed
+    assert f"\n{len(faults)} faults in " in printed
 
 
 def test_three_regions_with_strong_tables():
