@@ -121,7 +121,7 @@ def check(version: str, python: str, wheel: Path, folder: Path, *, is_brief: boo
 def main() -> int:
     """Try each Python; returns the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.packaging.pythons", description=__doc__)
-    parser.add_argument("versions", nargs="*", default=PYTHONS, help=f"({' '.join(PYTHONS)})")
+    parser.add_argument("versions", nargs="*", help=f"({' '.join(PYTHONS)})")
     parser.add_argument(
         "--interpreters",
         type=Path,
@@ -129,7 +129,11 @@ def main() -> int:
         metavar="DIR",
         help="holds 3.NN/bin/python; micromamba fetches those that are missing (%(default)s)",
     )
-    parser.add_argument("--brief", action="store_true", help="run only a part of the corpus")
+    parser.add_argument(
+        "--brief",
+        action="store_true",
+        help="run only a part of the corpus, and by default on only the oldest and the newest Python",
+    )
     flags = parser.parse_args()
     if unknown := set(flags.versions) - set(PYTHONS):
         parser.error(f"pyproject.toml does not allow Python {min(unknown)}")
@@ -137,7 +141,7 @@ def main() -> int:
         with step("building the wheel"):
             build(copy_source(Path(name) / "source"), Path(name), "--wheel")
         (wheel,) = Path(name).glob("*.whl")
-        for version in flags.versions:
+        for version in flags.versions or ((PYTHONS[0], PYTHONS[-1]) if flags.brief else PYTHONS):
             python = interpreter(version, flags.interpreters.resolve())
             with tempfile.TemporaryDirectory(dir=name) as folder:
                 check(version, python, wheel, Path(folder), is_brief=flags.brief)
