@@ -33,6 +33,7 @@ RULES = (
     ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
     ("damage", ("damage/test_passing_errors.py", "damage/test_manual.py")),
     ("damage", ("damage/test_held_syncs.py",)),
+    ("simulation", ("simulation/regions/test_work_of_erasures.py::test_a_hundred",)),
     ("deploy", ("deploy/", "packaging/", "gates/test_release.py")),
     (
         "programs",
@@ -72,12 +73,15 @@ RULES = (
             "upgrade/test_last_release.py",
             # A seed of each simulator, Raft's rules, and the scenes of the faults that can lose data.
             "simulation/test_every_simulator.py",
-            "simulation/mixed/global_tables/",
             "simulation/raft/test_rules.py",
-            "simulation/scenes/clocks/",
+            "simulation/scenes/clocks/test_deletion_pause.py",
+            "simulation/scenes/clocks/test_spoiled_stamps.py",
             "simulation/scenes/costs/test_jobs_give_way.py",
-            "simulation/scenes/disks/",
-            "simulation/scenes/late_copies/",
+            "simulation/scenes/disks/test_held_syncs.py",
+            "simulation/scenes/disks/test_restart.py",
+            "simulation/scenes/disks/test_rollbacks.py",
+            "simulation/scenes/late_copies/test_late_writes.py",
+            "simulation/scenes/late_copies/test_token",
             # The conversion of a disk, erasure, and the guard of a switch.
             "simulation/encryption/test_hidden_keys.py::test_a_conversion",
             "simulation/encryption/test_hidden_keys.py::test_no_key",
@@ -113,8 +117,15 @@ RULES = (
     (
         "local",
         (
+            "local/backups/test_copy_command.py",
+            "local/backups/test_evidence.py",
             "local/backups/test_export",
             "local/backups/test_imports.py",
+            "local/backups/test_longest_item.py",
+            "local/backups/test_restored_",
+            "local/backups/test_schedule.py",
+            "local/backups/test_verification",
+            "local/encryption/locked_tables/",
             "local/grpc_api/",
             "local/strong_tables/",
             "local/testing/",
